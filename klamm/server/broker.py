@@ -1,4 +1,4 @@
-"""The objects of a broker that handlers use."""
+"""Defines `Broker`, through which request handlers reach the rest of the node."""
 
 from __future__ import annotations
 
@@ -43,7 +43,10 @@ if TYPE_CHECKING:
 
 
 class Broker:
-    """The ports of one broker, created by `broker_assembly.py`. A node that is only a controller lacks some of them."""
+    """The dependencies of a node's request handlers: metadata, replicas, coordinators, clocks and so on.
+
+    `broker_assembly.py` fills in the attributes. On a controller-only node, the broker-specific ones stay unset.
+    """
 
     __slots__ = (
         "_groups",
@@ -94,36 +97,36 @@ class Broker:
     """The effective settings of topics, groups and brokers, with dynamic changes."""
     metadata: MetadataNode
     controller: ControllerChannel
-    """Requests to the active controller."""
+    """The channel to the active controller."""
     lifecycle: BrokerLifecycle | None
-    """The registration of this broker; None on a node that is only a controller."""
+    """This broker's registration and heartbeats, or None on a controller-only node."""
     listeners: NodeListeners
     policies: Policies | None
-    """Authorization, quotas, faults and observers; None if there are none."""
+    """The authorizer, quotas, fault rules and observers that apply to requests, or None if there are none."""
     replicas: Replicas
     topics: TopicCreation
     new_groups: Callable[[], GroupCoordinator]
-    """Creates `groups`."""
+    """The factory for `groups`."""
     new_share_coordinator: Callable[[], ShareCoordinator]
-    """Creates `share_coordinator`."""
+    """The factory for `share_coordinator`."""
     end_offsets: Callable[[Iterable[tuple[str, int]]], Work[Partitions]]
-    """Those of partitions on any broker, by topic and partition."""
+    """Looks up the end offsets of (topic, partition) pairs, whichever broker leads them."""
     new_share_states: Callable[[], ShareStateClient]
-    """Creates `share_states`."""
+    """The factory for `share_states`."""
     new_transactions: Callable[[], TransactionCoordinator]
-    """Creates `transactions`."""
+    """The factory for `transactions`."""
     verification: TransactionVerification
     """Decides whether transactional batches may be appended."""
     producer_ids: ProducerIds
     fetch_sessions: FetchSessions
     fetch_max_bytes: int
-    """The limit for a Fetch response, whatever the client accepts."""
+    """The maximum size of a Fetch response, even if the client asks for more."""
     fetch_max_wait_ms: int
-    """The limit for the wait of a consumer's fetch, whatever it asks for."""
+    """The maximum time that a consumer's fetch waits for records, even if it asks to wait longer."""
     version_limits: Mapping[int, int] | None
-    """See `BrokerConfig`, and `highest_version`."""
+    """The highest version of each API that clients may use (`klamm.api.versions`), or None for no limits."""
     is_lenient: bool
-    """`klamm.lenient`: requests may succeed where Kafka makes a client retry or do without."""
+    """Whether `klamm.lenient` is on. It lets some requests succeed that Kafka would reject or have the client retry."""
     log_dirs: LogDirs
     channels: Channels
     """Connections to other brokers."""
@@ -131,13 +134,17 @@ class Broker:
     """Sends requests to any broker by its id, also to this one."""
     runtime: Runtime
     clock: Clock
-    """`runtime.clock`: real time."""
+    """The real-time clock (`runtime.clock`)."""
     kafka_clock: Clock
-    """`runtime.kafka_clock`: the time of sessions, transactions, retention and timestamps."""
+    """The clock for sessions, transactions, retention and timestamps (`runtime.kafka_clock`)."""
     entropy: Entropy
 
     encoded_topics: dict[tuple[str, int, str, bool], tuple[TopicImage, ClusterImage, bytes]]
-    """(Name, version, listener, with operations) -> an encoded topic for Metadata, with the images it is from."""
+    """A cache of topics encoded for Metadata responses.
+
+    The key is (topic name, API version, listener, whether authorized operations are included). The value has the
+    encoded bytes and the images that they were built from.
+    """
 
     _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
@@ -162,17 +169,23 @@ class Broker:
         self.request_counts = RequestCounts()
 
     def setting_texts(self) -> Mapping[str, str]:
-        """The unparsed settings that are in effect on this node."""
+        """Return this node's effective settings as unparsed strings."""
         return self.settings.texts(self.metadata.image)
 
     def highest_version(self, api_key: int, client_id: str | None) -> int:
-        """That of an API for a client of a broker's listener; -1 if it gets none. Other nodes get all versions."""
+        """Return the highest version of an API that a client may use, or -1 if the API is disabled.
+
+        `klamm.api.versions` does not limit klamm's own clients, such as other nodes.
+        """
         if self.version_limits is None or is_service(client_id):
             return APIS[api_key].high
         return self.version_limits[api_key]
 
     def change_policies(self, **changes: Any) -> None:
-        """Replace some of the policies. Without any, requests are not checked at all."""
+        """Replace the given fields of `policies`.
+
+        If no policy is left, it becomes None and requests skip all checks.
+        """
         policies = (self.policies or NO_POLICIES)._replace(**changes)
         self.policies = None if policies == NO_POLICIES else policies
 
@@ -183,7 +196,7 @@ class Broker:
 
     @property
     def groups(self) -> GroupCoordinator:
-        """Created when it is first used: a new broker has no groups."""
+        """The group coordinator. It is created on first use, because a new broker has no groups."""
         if self._groups is None:
             with importing():
                 self._groups = self.new_groups()
@@ -191,7 +204,7 @@ class Broker:
 
     @property
     def has_groups(self) -> bool:
-        """Whether `groups` has been used."""
+        """Whether the group coordinator has been created."""
         return self._groups is not None
 
     @property
@@ -205,7 +218,7 @@ class Broker:
 
     @property
     def transactions(self) -> TransactionCoordinator:
-        """Created when it is first used, as most brokers start without transactions."""
+        """The transaction coordinator. It is created on first use, because most brokers start without transactions."""
         if self._transactions is None:
             with importing():
                 self._transactions = self.new_transactions()
@@ -213,12 +226,12 @@ class Broker:
 
     @property
     def has_transactions(self) -> bool:
-        """Whether `transactions` has been used."""
+        """Whether the transaction coordinator has been created."""
         return self._transactions is not None
 
     @property
     def share_coordinator(self) -> ShareCoordinator:
-        """Created when it is first used, as most brokers start without share groups."""
+        """The share coordinator. It is created on first use, because most brokers start without share groups."""
         if self._share_coordinator is None:
             with importing():
                 self._share_coordinator = self.new_share_coordinator()
@@ -226,25 +239,25 @@ class Broker:
 
     @property
     def has_share_coordinator(self) -> bool:
-        """Whether `share_coordinator` has been used."""
+        """Whether the share coordinator has been created."""
         return self._share_coordinator is not None
 
     @property
     def share_states(self) -> ShareStateClient:
-        """Requests to the share coordinators of the cluster. Created when it is first used, too."""
+        """The client for the cluster's share coordinators, created on first use."""
         if self._share_states is None:
             with importing():
                 self._share_states = self.new_share_states()
         return self._share_states
 
     def close_share_states(self) -> None:
-        """The broker stops."""
+        """Close the client for the share coordinators at shutdown, if it was ever created."""
         if self._share_states is not None:
             self._share_states.close()
 
     @property
     def shares(self) -> SharePartitions:
-        """What share groups read of the partitions that this broker leads. Created when it is first used, too."""
+        """The share groups' delivery state for the partitions that this broker leads, created on first use."""
         if self._shares is None:
             with importing():
                 from klamm.server.shares.share_partitions import SharePartitions
@@ -254,5 +267,5 @@ class Broker:
 
     @property
     def has_shares(self) -> bool:
-        """Whether `shares` has been used."""
+        """Whether `shares` has been created."""
         return self._shares is not None

@@ -1,4 +1,4 @@
-"""Creates the objects of a broker or controller that its handlers use."""
+"""Builds a node's `Broker` object and wires its dependencies together."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def new_broker(
     log_dirs: LogDirs,
     entropy: Entropy,
 ) -> Broker:
-    """A node that is only a controller gets no replicas, coordinators and sessions."""
+    """Create the `Broker` object of a node. A controller-only node gets no replicas, coordinators or fetch sessions."""
     broker, runtime = Broker(), log_dirs.runtime
     broker.node_id, broker.cluster_id, broker.config = config.node_id, metadata.storage.cluster_id, config
     broker.runtime, broker.clock, broker.kafka_clock = runtime, runtime.clock, runtime.kafka_clock
@@ -112,12 +112,12 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
     config, metadata, runtime = broker.config, broker.metadata, broker.runtime
 
     def partition_count(topic_name: str, setting: str) -> int:
-        # The topic may have been created with another setting.
+        # The setting may have had a different value when the topic was created.
         topic = metadata.image.topics.by_name.get(topic_name)
         return config.int(setting) if topic is None else len(topic.partitions)
 
     def new_share_states() -> ShareStateClient:
-        # Imported when there are share groups.
+        # Imported lazily, because only share groups need it.
         from klamm.server.shares.state_client import ShareStateClient
 
         return ShareStateClient(
@@ -128,7 +128,7 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
         )
 
     def new_transactions() -> TransactionCoordinator:
-        # Imported when there are transactions.
+        # Imported lazily, because only transactions need it.
         from klamm.coordinators.transactions.transaction_coordinator import (
             CoordinatorDependencies,
             TransactionCoordinator,

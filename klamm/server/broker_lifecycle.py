@@ -1,7 +1,7 @@
-"""Registration, heartbeats, fencing and controlled shutdown of this broker (KIP-631).
+"""Handles this broker's registration, heartbeats, fencing and controlled shutdown (KIP-631).
 
-A new registration is fenced. When the broker has applied the metadata up to its registration, a heartbeat unfences it.
-The controller fences a broker without heartbeats; the next heartbeat unfences it again.
+A newly registered broker is fenced. Once it has applied the metadata up to its own registration record, its next
+heartbeat unfences it. The controller fences a broker that stops sending heartbeats, and unfences it when they resume.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ _logger = logging.getLogger(__name__)
 _FINAL: Final = frozenset(
     {errors.INCONSISTENT_CLUSTER_ID, errors.INVALID_REGISTRATION, errors.UNSUPPORTED_VERSION, errors.INVALID_REQUEST}
 )
-"""Errors of a registration that a retry cannot fix."""
+"""Registration errors that a retry cannot fix."""
 _CATCHING_UP_MS: Final = 10.0
 _REGISTRATION_RETRY_MS: Final = 500.0
 _SHUTDOWN_MS: Final = 50.0
 _SHUTDOWN_MS_MAX: Final = 300_000.0
-"""The longest controlled shutdown, as in Kafka's BrokerServer."""
+"""The timeout of a controlled shutdown, as in Kafka's BrokerServer."""
 _SHUTDOWN_REQUEST_MS: Final = 5000.0
-"""The timeout of a request during the shutdown. A controller that does not respond may be stopping, too."""
+"""The request timeout during shutdown. It is short, because the controller may be shutting down as well."""
 
 
 async def _nothing() -> None:
@@ -48,8 +48,10 @@ async def _nothing() -> None:
 
 
 class BrokerLifecycle:
-    """`heartbeat_ms`: `broker.heartbeat.interval.ms`; `session_ms`: `broker.session.timeout.ms`;
-    `registration_timeout_ms`: `initial.broker.registration.timeout.ms`.
+    """Registers this broker with the controller and sends its heartbeats, like Kafka's BrokerLifecycleManager.
+
+    `heartbeat_ms` is `broker.heartbeat.interval.ms`, `session_ms` is `broker.session.timeout.ms`, and
+    `registration_timeout_ms` is `initial.broker.registration.timeout.ms`.
     """
 
     def __init__(
@@ -65,7 +67,7 @@ class BrokerLifecycle:
         registration_timeout_ms: float,
     ) -> None:
         self.broker_epoch = -1
-        """The epoch of this broker's registration; -1 before it."""
+        """The epoch of this broker's registration, or -1 until it has registered."""
         self.applied_offset: Callable[[], int] = lambda: metadata.current_offset
         """The offset up to which this broker and its replicas have applied the metadata."""
         self.before_unfencing: Callable[[], Awaitable[None]] = _nothing
@@ -76,18 +78,18 @@ class BrokerLifecycle:
         self._clock = clock
         self._incarnation_id = entropy.uuid()
         self._heartbeat_ms = heartbeat_ms
-        # As in Kafka, so that the session survives one heartbeat without a response.
+        # Half a session, as in Kafka, so that the session survives one unanswered heartbeat.
         self._request_timeout_ms = session_ms / 2
         self._registration_timeout_ms = registration_timeout_ms
         self._registered: tuple[Sequence[Endpoint], str | None] = (), None
         self._is_fenced = True
         self._is_stopping = False
         self._is_outdated = False
-        """The heartbeat in flight does not have the latest changes."""
+        """Whether something has changed since the heartbeat in flight was sent."""
         self._timer: Timer | None = None
         self._heartbeat_task: asyncio.Task[None] | None = None
 
-    # -- start --
+    # -- startup --
 
     async def register(self, listeners: Sequence[Endpoint], rack: str | None = None) -> None:
         """Register this broker, still fenced. Raises KafkaError if the controller refuses it."""
@@ -131,15 +133,21 @@ class BrokerLifecycle:
             await self.pause(_REGISTRATION_RETRY_MS)
 
     async def register_again(self) -> None:
-        """After the running broker was unregistered. Its next heartbeat unfences it. Raises KafkaError."""
+        """Register again after this broker was unregistered while running. Raises KafkaError.
+
+        The next heartbeat unfences the broker.
+        """
         await self.register(*self._registered)
 
     def _reason(self, code: int) -> str | None:
-        """Why the controller has refused this broker, if its metadata shows it: the response has only the code."""
+        """Return why the controller refused the registration, if the metadata shows it.
+
+        The response has only a code.
+        """
         return features.unsupported_level(self._metadata.image.features) if code == errors.UNSUPPORTED_VERSION else None
 
     async def unfence(self) -> None:
-        """Have this broker unfenced, so that it can lead partitions. Returns when the controller has done it."""
+        """Send heartbeats until the controller has unfenced this broker, so that it can lead partitions."""
         while self.applied_offset() < self.broker_epoch:
             await self.pause(_CATCHING_UP_MS)
         await self.before_unfencing()
@@ -183,7 +191,7 @@ class BrokerLifecycle:
         self._schedule(max(wait_ms - (self._clock.monotonic_ms() - began_ms), 0))
 
     def send_heartbeat_now(self) -> None:
-        """Report changes at once. Does nothing before the first heartbeat, which will include them."""
+        """Send the next heartbeat now, to report a change. Does nothing before the regular heartbeats have started."""
         if self._heartbeat_task is not None and not self._heartbeat_task.done():
             self._is_outdated = True
         elif self._timer is not None:
@@ -199,9 +207,9 @@ class BrokerLifecycle:
     # -- shutdown --
 
     async def controlled_shutdown(self) -> None:
-        """Hand over leadership to other brokers, and have this one fenced. Raises KafkaError.
+        """Ask the controller to move leadership to other brokers and to fence this one.
 
-        REQUEST_TIMED_OUT: the controller has not approved the shutdown within five minutes.
+        Raises KafkaError, with REQUEST_TIMED_OUT if the controller has not approved the shutdown within five minutes.
         """
         self.close()
         if self.broker_epoch < 0:

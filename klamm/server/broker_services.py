@@ -1,4 +1,4 @@
-"""The subsystems of a broker as services of its node."""
+"""Wraps the subsystems of a broker as `Service` objects, which the node starts, updates and stops."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class ReplicaService(Service):
-    """The partitions of this broker."""
+    """Runs this broker's partition replicas and passes metadata changes to them."""
 
     def __init__(self, broker: Broker) -> None:
         self._replicas, self._verification = broker.replicas, broker.verification
@@ -42,7 +42,7 @@ class ReplicaService(Service):
 
 
 class Coordinator(Protocol):
-    """A coordinator of groups, transactions or share partitions."""
+    """The interface shared by the group, transaction and share coordinators."""
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None: ...
 
@@ -54,12 +54,16 @@ class Coordinator(Protocol):
 
 
 class CoordinatorService(Service):
-    """A coordinator, which leads partitions of its topic."""
+    """Passes metadata changes, and leadership changes of its internal topic, to a coordinator."""
 
     def __init__(
         self, clock: Clock, topic: str, coordinator: Callable[[], Coordinator], is_used: Callable[[], bool]
     ) -> None:
-        """`coordinator` may create it, so it is only called for the first partition, or once it `is_used`."""
+        """Calling `coordinator` may create the coordinator, so that is put off for as long as possible.
+
+        It is first called when this broker becomes the leader of a partition of `topic`, or when `is_used` returns
+        true.
+        """
         self._clock, self._topic, self._coordinator, self._is_used = clock, topic, coordinator, is_used
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -80,7 +84,7 @@ class CoordinatorService(Service):
 
 
 def coordinator_services(broker: Broker) -> list[Service]:
-    """All coordinators of a broker."""
+    """Return the services for the group, transaction and share coordinators."""
     return [
         CoordinatorService(broker.kafka_clock, GROUP_METADATA_TOPIC, lambda: broker.groups, lambda: broker.has_groups),
         CoordinatorService(
@@ -96,7 +100,7 @@ def coordinator_services(broker: Broker) -> list[Service]:
 
 
 class ShareService(Service):
-    """Share groups on the partitions that this broker leads."""
+    """Passes metadata and leadership changes to the share partitions on this broker."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -116,7 +120,7 @@ class ShareService(Service):
 
 
 class CleanerService(Service):
-    """Log compaction. `LogDirs` closes the cleaner with the logs."""
+    """Runs the log cleaner (compaction). `LogDirs` closes the cleaner together with the logs."""
 
     def __init__(
         self, broker: Broker, new_thread: Callable[[str], IoThread], new_child: Callable[[], CleanerChild] | None
@@ -138,13 +142,16 @@ class CleanerService(Service):
 
 
 class ClientListeners(Service):
-    """Listeners for clients. The node binds them before it registers, and closes all listeners at its end."""
+    """Opens and reconfigures the client listeners.
+
+    The node binds them before it registers and closes them at shutdown.
+    """
 
     def __init__(self, broker: Broker, listeners: NodeListeners) -> None:
         self._broker, self._listeners = broker, listeners
 
     async def open(self) -> None:
-        # Only now that the broker is unfenced: earlier, clients would cache metadata without brokers and leaders.
+        # The broker is unfenced by now. A client admitted earlier would cache metadata without brokers or leaders.
         await self._listeners.admit_clients()
         self._listeners.reconfigure(self._broker.metadata.image)
 

@@ -1,7 +1,7 @@
-"""Runs the operations of `klamm.client` inside a broker, for its HTTP services.
+"""Runs `klamm.client` operations inside a broker, on behalf of its HTTP services.
 
-Leaders and coordinators come from the metadata image. A request for a user takes the steps of that user's Kafka
-requests on this broker (`network/call.py`), also if another broker gets it.
+Leaders and coordinators are looked up in the metadata image. A request made for an HTTP user passes the same checks on
+this broker as that user's Kafka requests would (`network/call.py`), even if it is then sent to another broker.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _RETRIES_MS: Final = 10_000
-"""For how long an operation tries again after a leader or coordinator has moved."""
+"""How long an operation keeps retrying after a leader or coordinator has moved."""
 
 
 def context_of(request: Request, client_id: str | None = None, api_key: int = -1, version: int = 0) -> RequestContext:
-    """The sender of an HTTP request, for ACLs and quotas."""
+    """Return a request context that identifies the sender of an HTTP request, for ACLs and quotas."""
     return RequestContext(api_key, version, client_id, canonical(request.peer), "", -1, request.principal or ANONYMOUS)
 
 
 class _Leaders(Mapping[int, int]):
-    """Partition -> leader, without a copy: a topic may have thousands, and each request looks them up."""
+    """A view that maps a topic's partitions to their leaders. Copying thousands for each request would be slow."""
 
     def __init__(self, topic: TopicImage) -> None:
         self._partitions = topic.partitions
@@ -63,7 +63,7 @@ class _Leaders(Mapping[int, int]):
 
 
 class ClusterClient:
-    """The driver. It creates no topic for `FindLeaders`."""
+    """Runs `klamm.client` operations from inside a broker. Looking up leaders never auto-creates a topic."""
 
     def __init__(self, broker: Broker, client_id: str, timeout_ms: float) -> None:
         self.broker = broker
@@ -73,13 +73,19 @@ class ClusterClient:
         self._user: Request | None = None
 
     def for_user(self, request: Request) -> Self:
-        """This client with the same connections, for the user who has sent `request`. Services need one for records."""
+        """Return a client that shares these connections but acts as the user who sent `request`.
+
+        HTTP services must use such a client to produce and fetch.
+        """
         client = copy(self)
         client._user = request
         return client
 
     def with_own_connections(self) -> Self:
-        """For requests that wait, as they hold up later ones on their connection. The caller closes the result."""
+        """Return a client with separate connections, which the caller must close.
+
+        Use it for requests that wait, because they block later requests on the same connection.
+        """
         client = copy(self)
         client._open, client._steps = {}, Scope(self.broker.runtime.steps)
         return client
@@ -94,13 +100,13 @@ class ClusterClient:
             channel.close()
 
     def delay(self, time_ms: float) -> Reply[None]:
-        """Resolves after some time."""
+        """Return a reply that resolves after `time_ms`."""
         reply: Reply[None] = Reply()
         self.broker.clock.call_later(time_ms, partial(reply.resolve, None))
         return reply
 
     def run(self, operation: Operation[R]) -> Work[R]:
-        """The result of an operation. Raises KafkaError."""
+        """Run an operation and return its result. Raises KafkaError."""
         resume: Any = partial(operation.send, None)
         while True:
             try:
@@ -136,7 +142,7 @@ class ClusterClient:
                 return pause_ms is not None
             case Offload(function):
                 return (yield self.broker.runtime.in_thread(function, self._client_id.removeprefix("klamm-")))
-        offsets = topics.get(GROUP_METADATA_TOPIC)  # for FindCoordinators
+        offsets = topics.get(GROUP_METADATA_TOPIC)  # the remaining case is FindCoordinators
         return [] if offsets is None else sorted(set(_Leaders(offsets).values()) - {-1})
 
     def _coordinator(self, group_id: str, is_creating: bool) -> Work[int]:
@@ -155,7 +161,7 @@ class ClusterClient:
             try:
                 return [(yield from self._send(*send))]
             except KafkaError as error:
-                return [error]  # in a list, or the reply would raise it
+                return [error]  # wrapped in a list, because a reply would raise a bare error
 
         results: list[Message | KafkaError] = []
         for pending in [self._steps.begin(result(send)) for send in requests]:
@@ -166,10 +172,10 @@ class ClusterClient:
         broker, api = self.broker, apis.APIS[request.__schema__.key]
         destination, version = broker.node_id if destination < 0 else destination, min(newest or api.high, api.high)
         parts: list[RecordBytes] = []
-        try:  # for its size, and because a handler relies on values that fit their fields
+        try:  # Encode to get the size for quotas, and to check that values fit their fields, which handlers assume.
             yield from encode_in_steps(request, parts, version)
         except ProtocolError as error:
-            is_text = isinstance(error.__context__, UnicodeEncodeError)  # JSON can have half of a surrogate pair
+            is_text = isinstance(error.__context__, UnicodeEncodeError)  # JSON can contain a lone surrogate
             reason = "the request has a string that is not valid Unicode" if is_text else str(error)
             raise KafkaError(errors.INVALID_REQUEST, reason) from None
         yield
@@ -180,12 +186,12 @@ class ClusterClient:
             policies = (broker.policies or NO_POLICIES).of(context)
         if api.key in (apis.PRODUCE, apis.FETCH):
             assert self._user is not None or is_node(self._client_id)
-        else:  # for all but records, the service has checked that its user is an administrator
+        else:  # For any other API, the HTTP service has already checked that the user is an administrator.
             policies = policies._replace(authorizer=None)
         header, handler = counted_header(broker, context), None
         if header.route.is_forwarded:
             handler = partial(broker.controller.send, version=None if newest is None else version)
-        elif broker.brokers.local(destination) is None:  # that broker has its own fault rules and observers
+        elif broker.brokers.local(destination) is None:  # the other broker applies its own fault rules and observers
             policies = policies._replace(faults=None, observers=())
             handler = partial(self._channel(destination).send, version=None if newest is None else version)
         serving = Call(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)

@@ -1,4 +1,4 @@
-"""Registration of a controller with the active one: its listeners and supported features (KIP-919)."""
+"""Registers this controller's listeners and supported features with the active controller (KIP-919)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RETRY_MS: Final = 1000.0
 
 
 class ControllerRegistrar:
-    """Sends registrations until the metadata has this node's controller. The active controller registers itself."""
+    """Retries this controller's registration until it shows in the metadata. The active controller registers itself."""
 
     def __init__(self, metadata: MetadataNode, controller: ControllerClient, clock: Clock) -> None:
         self._metadata = metadata

@@ -1,8 +1,8 @@
-"""A node's own part in a hand-over, while settings of the cluster mark some nodes as leaving.
+"""Lets a node leave the cluster during a hand-over, while cluster settings mark it as leaving.
 
-The command unregisters a running broker, so that no partition can be placed on it afterwards. The broker ends if it has
-no replica at that point of the metadata log, and registers again otherwise. Unlike a check by the command, this cannot
-miss a topic that is created at the last moment.
+The hand-over command unregisters a running broker, so that no more partitions can be placed on it. The broker then
+exits if it has no replicas at that point in the metadata log, and registers again if it has any. Unlike a check by the
+command, this cannot miss a topic that is created at the last moment.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from klamm.metadata.raft.messages import BeginQuorumEpochRequest
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
-log = logging.getLogger("klamm.server.leaving")  # a released name, which users configure
+log = logging.getLogger("klamm.server.leaving")  # keep this name: users configure it
 
 _CHECK_MS: Final = 100.0
-"""Changes of the voters are not in the metadata image, so nothing announces them."""
+"""The polling interval. Voter changes are not part of the metadata image, so there is no notification for them."""
 _ANNOUNCE_MS: Final = 1000.0
 
 
 async def await_removal(broker: Broker, to_controllers: Channels) -> bool:
-    """Wait until the cluster no longer needs this node. Returns False if the hand-over has ended without that."""
+    """Wait until the cluster no longer needs this node. Return False if the hand-over ends before that."""
     was_marked, announced_ms = False, -_ANNOUNCE_MS
     channels: dict[tuple[str, int], Channel] = {}
     try:
         while True:
             marked = leaving_ids(broker.metadata.image.config(BROKER_RESOURCE, ""))
-            # The removal of the mark can come with that of the node.
+            # The mark and the node may have been removed at the same time.
             if (was_marked or broker.node_id in marked) and await _is_removed(broker):
                 return True
             if not marked:
@@ -72,10 +72,10 @@ async def _is_removed(broker: Broker) -> bool:
 def _announce_leader(
     broker: Broker, marked: set[int], to_controllers: Channels, channels: dict[tuple[str, int], Channel]
 ) -> None:
-    """If this node leads the quorum, tell the old controllers that no longer vote.
+    """If this node is the quorum leader, announce that to the old controllers that are no longer voters.
 
-    A Kafka looks for the leader only at controller.quorum.bootstrap.servers, where the old nodes name each other. Cut
-    off from the metadata, it would serve its clients the past, and take five minutes to stop.
+    A Kafka node looks for the leader only at controller.quorum.bootstrap.servers, which lists only old nodes. Without
+    metadata updates, it would give clients stale metadata and take five minutes to shut down.
     """
     raft = broker.metadata.log.raft
     if not isinstance(leader := raft.state, Leader):

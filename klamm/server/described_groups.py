@@ -1,4 +1,4 @@
-"""What ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe have in common."""
+"""Shared code of the ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe handlers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ def describe(
     ask: Callable[[list[str]], list[D] | Reply[list[D]]],
     failed: Callable[[str, int], D],
 ) -> list[D] | Reply[list[D]]:
-    """The groups of a request. `ask` describes those with a valid id; `failed` is a group with an error code."""
+    """Describe the groups of a request.
+
+    `ask` describes the groups with valid ids, and `failed` builds the entry for a group with an error code.
+    """
     if not is_served:
         return [failed(group_id, errors.UNSUPPORTED_VERSION) for group_id in request.group_ids]
     invalid = [failed("", errors.INVALID_GROUP_ID) for group_id in request.group_ids if not group_id]

@@ -1,4 +1,4 @@
-"""Formats the log directories of a node's configuration without starting the node: for commands and test clusters."""
+"""Formats a node's log directories without starting the node. Commands and test clusters use this."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class Formatted(NamedTuple):
-    """`failures`: path and error of each directory that could not be formatted."""
+    """The result of formatting. `failures` has the path and error of each directory that could not be formatted."""
 
     storage: Storage
     failures: list[tuple[str, str]]
@@ -78,10 +78,10 @@ def format_directories(
 def format_new_node(
     config: BrokerConfig, disk: Disk, feature_levels: Mapping[str, int] | None = None, initial_voters: str = ""
 ) -> None:
-    """Format as the first start of a node does, with the SCRAM users of its settings, unless it has data.
+    """Format the directories as a node's first startup does, unless any is already formatted.
 
-    Users are only made here, so a restart brings back no deleted user and no old password. Raises as
-    `format_directories`.
+    The SCRAM users from the settings are created only here, so a restart does not bring back a deleted user or an old
+    password. Raises the same errors as `format_directories`.
     """
     if not any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
         format_directories(

@@ -1,4 +1,4 @@
-"""Services of a node that are served over HTTP, on ports of their own or together on one."""
+"""Hosts a node's HTTP services, each on its own port or several on a shared one."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 
 def asks_users(config: BrokerConfig, listener: Endpoint) -> bool:
-    """Whether a listener serves nobody without a name."""
+    """Return whether a listener requires authentication, by SASL or a client certificate."""
     protocol = listener.security_protocol
     return protocol.startswith("SASL_") or (
         protocol == "SSL" and config.get("ssl.client.auth", listener.name) == "required"
@@ -41,7 +41,11 @@ def asks_users(config: BrokerConfig, listener: Endpoint) -> bool:
 
 
 def http_listener(config: BrokerConfig) -> Endpoint:
-    """The listener whose protection the HTTP services have: the first with users, else with TLS, else the first."""
+    """Return the listener whose TLS and authentication settings the HTTP services use.
+
+    That is the first client listener that requires authentication. Failing that, it is the first one with TLS, or else
+    the first listener.
+    """
     listeners = [each for each in config.listeners.broker if not is_for_nodes(config, each.name)]
     with_users = [each for each in listeners if asks_users(config, each)]
     encrypted = [each for each in listeners if each.security_protocol == "SSL"]
@@ -49,29 +53,32 @@ def http_listener(config: BrokerConfig) -> Endpoint:
 
 
 class HttpUsage:
-    """The requests to one service: their number, and the time that the last ones took."""
+    """Request statistics of one HTTP service: the request count and the latest latencies."""
 
     def __init__(self) -> None:
         self.requests = 0
         self.recent_ms: deque[float] = deque(maxlen=1000)
         self.server: HttpServer | None = None
-        """The server of its port."""
+        """The HTTP server on the service's port."""
 
 
 class HttpService(Service):
-    """A service with a handler for HTTP requests. `open` is called before the first request."""
+    """The base class of services that handle HTTP requests. `open` is called before the first request."""
 
     title: ClassVar[str]
-    """For the log."""
+    """The service's name in log messages."""
     paths: ClassVar[frozenset[str]]
-    """The first segments of its paths; "" stands for `/`. They select the service on a port with several."""
+    """The first path segments that the service owns, with "" for `/`. They route requests on a shared port."""
     start_page: ClassVar[str] = ""
-    """Where a browser is sent from `/` of a port with several services. It is relative: a proxy may add a path."""
+    """Where a browser is redirected from `/` on a shared port.
+
+    The URL is relative, because a proxy may add a prefix.
+    """
 
     usage: HttpUsage
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
-        """The rights that a request needs if the node has access rules. By default, those of an administrator."""
+        """Return the permissions that a request needs if ACLs are enabled. The default is Alter on the cluster."""
         return ((Operation.ALTER, CLUSTER),)
 
     def can_be_held(self, request: Request) -> bool:
@@ -79,15 +86,15 @@ class HttpService(Service):
         return False
 
     def respond(self, request: Request) -> Response | Reply[Response]:
-        """Called for every request on a port of its own, and for those to `paths` on a common port."""
+        """Handle a request. On a shared port, only requests for `paths` arrive here."""
         raise NotImplementedError
 
     def on_listening(self, address: Address) -> None:
-        """Clients can now connect to `address`. Its port is the actual one."""
+        """Called once clients can connect to `address`, which has the port that was actually bound."""
 
 
 class HttpPort(Service):
-    """A listening socket with its services. The node opens it after them, and stops it before them."""
+    """A listening HTTP socket and its services. The node opens it after the services, and stops it before them."""
 
     def __init__(
         self,
@@ -98,7 +105,7 @@ class HttpPort(Service):
         sites: Sites,
         access: HttpAccess | None = None,
     ) -> None:
-        """`access`: None if everyone may use the services."""
+        """`access` is None if the services need neither TLS nor authentication."""
         self._address, self._services, self._access = address, services, access
         handlers = [_held(broker, service, _measured(service, broker.clock, access)) for service in services]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
@@ -111,7 +118,7 @@ class HttpPort(Service):
         for service in services:
             service.usage.server = self._server
         self.url = ""
-        """The address for clients, without a slash at its end, once the port is open."""
+        """The base URL for clients, without a trailing slash. It is set when the port opens."""
 
     async def open(self) -> None:
         host, port = self._address
@@ -148,7 +155,7 @@ def _held(broker: Broker, service: HttpService, handler: Handler) -> Handler:
 
 
 def _measured(service: HttpService, clock: Clock, access: HttpAccess | None) -> Handler:
-    """Its handler, which counts requests."""
+    """Return the service's handler, wrapped to check permissions and to record request statistics."""
     usage = service.usage = HttpUsage()
     handler = service.respond if access is None else access.guarded(service)
 
@@ -166,7 +173,7 @@ def _measured(service: HttpService, clock: Clock, access: HttpAccess | None) -> 
 
 
 def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Handler:
-    """The handler of a common port. If several services have a path, the first one gets its requests."""
+    """Return a handler that routes by path on a shared port. If services claim the same path, the first one wins."""
     by_segment = {
         path: handler
         for service, handler in reversed(list(zip(services, handlers, strict=True)))
@@ -192,6 +199,6 @@ def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Han
 
 
 def _is_navigation(request: Request) -> bool:
-    """Whether a browser opens a page. By default, Java's HttpURLConnection accepts `text/html, image/gif, ...` too."""
+    """Return whether a browser is opening a page. Java's HttpURLConnection also accepts HTML, but with `image/gif`."""
     accepted = request.headers.get("accept", "").lower()
     return request.method in ("GET", "HEAD") and accepted.startswith("text/html") and "image/gif" not in accepted

@@ -1,4 +1,4 @@
-"""Cordoned and failed log directories of a running node, and the reports of both to the controller."""
+"""Handles cordoned and failed log directories on a running node, and reports both to the controller."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _CHECKPOINT_MS: Final = 100.0
-"""How soon new partitions are in a checkpoint, from which a start learns that their directories are missing."""
+"""The delay before new partitions are checkpointed.
+
+Startup uses the checkpoint to detect missing partition directories.
+"""
 
 
 class LogDirectories(Service):
-    """`fail(reason)` is called when the node cannot continue without the failed directories."""
+    """The service that watches the log directories. It calls `fail(reason)` if a failure is fatal for the node."""
 
     def __init__(self, broker: Broker, fail: Callable[[str], None]) -> None:
         self._broker = broker
@@ -77,7 +80,9 @@ class LogDirectories(Service):
                 broker.lifecycle.send_heartbeat_now()
 
     def _offline(self, directory: LogDir, directory_id: bytes | None, logs: list[PartitionLog]) -> None:
-        """A directory has failed. The node continues unless it was the last one or has the metadata log."""
+        """Handle a failed directory. The node continues, unless that was its last directory or held the
+        metadata log.
+        """
         log_dirs = self._broker.log_dirs
         metadata_log = log_dirs.metadata_log
         if metadata_log is not None and metadata_log.log_dir is directory:

@@ -1,7 +1,8 @@
-"""Compares the log directories with the metadata at the start: a broker keeps everything, or refuses to start.
+"""Detects lost partition data at startup, by comparing the log directories with the metadata.
 
-A replica whose log is missing is reported to the controller as lost, so that it cannot lead until it has fetched the
-records from another one. If no other replica has them, the start is refused, unless the user has accepted the loss.
+A replica whose log is missing is reported to the controller as lost, so that it cannot become leader until it has
+refetched the records. If no other replica has the records, the broker refuses to start, unless the user has accepted
+the loss by creating a marker file.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ class _Replica(NamedTuple):
 
 
 class LostData:
-    """For one start, after the metadata log was opened. Call the methods in their order."""
+    """The lost-data checks of one startup, after the metadata log is open.
+
+    Call the public methods in definition order.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._log_dirs, self._node_id = broker, broker.log_dirs, broker.node_id
@@ -53,17 +57,20 @@ class LostData:
         """Missing replicas that are known to have had a log."""
 
     def accept_if_new(self) -> None:
-        """A node without any data replaces the one that had its id. The file says so until a start has completed."""
+        """Accept the loss if this node has no data at all, because it then replaces the node that had its id.
+
+        The marker file remembers this until a startup completes.
+        """
         if self._markers or self._metadata_log.log_end_offset or any(map(partitions_in, self._log_dirs.online)):
             return
         self._log_dirs.disk.write_atomic(self._marker, b"")
         self._markers.append(self._marker)
 
     def check(self, survey: DirectoryScan) -> None:
-        """Raises StorageError if the start would lose records. The metadata must be complete. Writes nothing."""
-        replicas = list(self._missing())  # all: no log is open yet
+        """Raise StorageError if starting would lose records. This needs the complete metadata, and writes nothing."""
+        replicas = list(self._missing())  # this is all replicas, because no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
-            survey.drop_placeholders(lost)  # they must not count as logs that the user has put back
+            survey.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
         present = survey.present
         missing = [replica for replica in replicas if replica.key not in present]
         self._had_records = {r.key for r in missing if self._is_directory_gone(r) or survey.had_records(r.key)}
@@ -73,7 +80,7 @@ class LostData:
         self._check_last_copies([replica for replica in missing if len(replica.partition.replicas) == 1])
 
     async def report(self, lifecycle: BrokerLifecycle) -> None:
-        """Report the replicas without a log, after the registration. Raises StorageError like `check`."""
+        """Report replicas without a log to the controller, after registering. Raises StorageError like `check`."""
         unreported = [replica for replica in self._missing() if self._is_unreported(replica)]
         keys = {replica.key for replica in unreported}
         while unreported:
@@ -83,17 +90,21 @@ class LostData:
                 await lifecycle.pause(_APPLYING_MS)
             except KafkaError as error:
                 if error.code == errors.UNSUPPORTED_VERSION:
-                    return  # the metadata.version has no directories
+                    return  # this metadata.version has no directory assignments
                 log.warning("cannot report %d missing replicas to the controller, retrying: %s", len(lost), error)
                 await lifecycle.pause(_RETRY_MS)
             unreported = [
                 replica for replica in self._missing() if replica.key in keys and self._is_unreported(replica)
             ]
-        # Only once: another broker may get its directory back, and need this node for the quorum then.
+        # Refuse only the startup that reported the loss. Later, another broker may get its directory back and need this
+        # node for the quorum.
         self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
 
     def settle(self) -> None:
-        """Create the logs that no replica has and that may begin empty; log what is missing. Raises KafkaError."""
+        """Create empty logs for replicas that no broker has, where that is allowed.
+
+        Log what is missing. Raises KafkaError.
+        """
         image, settings = self._broker.metadata.image, self._broker.settings
         fetched, offline, empty = [], [], []
         for replica in list(self._missing()):
@@ -104,7 +115,7 @@ class LostData:
                 offline.append(replica.key)
             else:
                 empty += [replica.key] * is_known
-                if self._is_lost(replica, self._node_id):  # `Replicas` would wait for a leader
+                if self._is_lost(replica, self._node_id):  # otherwise `Replicas` would wait for a leader
                     self._log_dirs.create(*replica.key, replica.topic_id, settings.log_config(image, replica.key[0]))
         if fetched:
             log.warning("%s: missing on this node, and fetched again when another replica leads", _names(fetched))
@@ -118,7 +129,10 @@ class LostData:
             )
 
     def finish(self) -> None:
-        """The start is complete: the next loss must be accepted again. Raises OSError."""
+        """Remove the marker files after a successful startup, so that the next loss must be accepted anew.
+
+        Raises OSError.
+        """
         for path in self._markers:
             self._log_dirs.disk.remove(path)
             self._log_dirs.disk.fsync_directory(path.rpartition("/")[0])
@@ -126,7 +140,7 @@ class LostData:
     # -- replicas --
 
     def _missing(self) -> Iterator[_Replica]:
-        """The replicas of this node without an open log, except those that may be in an offline directory."""
+        """Yield this node's replicas that have no open log, except those that may be in an offline directory."""
         log_dirs, node_id = self._log_dirs, self._node_id
         logs, has_offline, ids = log_dirs.logs, log_dirs.has_offline, self._online_ids()
         for topic in self._broker.metadata.image.topics.by_id.values():
@@ -154,7 +168,7 @@ class LostData:
         return len(replica.partition.replicas) > 1 and not self._is_lost(replica, self._node_id)
 
     def _is_last(self, replica: _Replica) -> bool:
-        """Whether no other broker can have the records."""
+        """Return whether no other broker can have the records."""
         return all(other == self._node_id or self._is_lost(replica, other) for other in replica.partition.replicas)
 
     # -- refusals --
@@ -174,7 +188,7 @@ class LostData:
         )
 
     def _check_metadata(self, survey: DirectoryScan) -> None:
-        """Refuse to set partitions aside because the metadata has lost records."""
+        """Refuse to start if partitions would be set aside as strays only because the metadata log has lost records."""
         image, own = self._broker.metadata.image, self._metadata_log
         unknown = [key for key in survey.present if key[0] not in image.topics.by_name]
         if not unknown:
@@ -194,7 +208,10 @@ class LostData:
         return self._metadata_log.log_dir.read_checkpoint(checkpoint.RECOVERY_POINT).get((METADATA_TOPIC, 0), 0)
 
     def _check_case(self, survey: DirectoryScan) -> None:
-        """Refuse a directory that was copied from a file system which tells `Pay-0` from `pay-0`."""
+        """Refuse to start if a case-insensitive directory should hold partitions such as both `Pay-0` and `pay-0`.
+
+        This happens when it was copied from a case-sensitive file system.
+        """
         topics = self._broker.metadata.image.topics.by_name
         for plan in survey.plans:
             if not plan.directory.ignores_case:

@@ -1,7 +1,7 @@
-"""With `klamm.lenient`, the response that creates a topic or partitions is sent when all brokers serve them.
+"""With `klamm.lenient`, delays the response that creates topics or partitions until all brokers serve them.
 
-A broker lists a topic in its Metadata response when it has opened the partitions that it leads. So it is enough to ask
-each broker for the topics until it lists them.
+A broker lists a topic in its Metadata response only after it has opened the partitions that it leads. So it is enough
+to poll each broker until it lists the topics.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _RETRY_MS: Final = 5.0
 
 
 def after_creation(broker: Broker, context: RequestContext, frame: bytes, response: Any) -> Work[None]:
-    """Wait for what the controller has created for a CreateTopics or CreatePartitions request."""
+    """Wait until all brokers serve what a CreateTopics or CreatePartitions request has created."""
     route, version = find_route(context.api_key, apis.BROKER), context.api_version
     assert route is not None
     request, _ = yield from decode_in_steps(route.request, frame, read_request_header(memoryview(frame)).body, version)
@@ -45,7 +45,9 @@ def after_creation(broker: Broker, context: RequestContext, frame: bytes, respon
 
 
 def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
-    """Wait until the active brokers serve topics with at least these numbers of partitions, or for `WAIT_MS`."""
+    """Wait up to `WAIT_MS` until all unfenced brokers serve each topic in `counts` with at least that many
+    partitions.
+    """
     if not counts:
         return
     over: Reply[None] = Reply()
@@ -67,7 +69,7 @@ def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], over: Reply[
     while not over.is_resolved:
         try:
             response = yield channel.send(request)
-        except KafkaError:  # clients do not reach it either
+        except KafkaError:  # clients cannot reach this broker either
             return
         if not any(_is_missing(topic, counts) for topic in response.topics):
             return
@@ -77,6 +79,6 @@ def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], over: Reply[
 
 
 def _is_missing(topic: Any, counts: Mapping[str, int]) -> bool:
-    if topic.error_code:  # others, such as a refusal, do not pass
+    if topic.error_code:  # waiting will not fix other errors, such as an authorization failure
         return bool(topic.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION)
     return len(topic.partitions) < counts[topic.name]

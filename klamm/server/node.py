@@ -1,7 +1,7 @@
-"""One node, a broker, a controller, or both: the composition root for clock, network, disk and randomness.
+"""Starts and stops a node, which is a broker, a controller or both. Clock, network, disk and entropy are injected here.
 
-A node locks and reads its directories, joins the metadata quorum, recovers the logs, registers, and starts its
-services. It stops in the reverse order. A subsystem is a `Service` in `Node._new_services`.
+At startup a node locks and reads its directories, joins the metadata quorum, recovers the logs, registers, and starts
+its services. It shuts down in reverse order. Each subsystem is a `Service` listed in `Node._new_services`.
 """
 
 from __future__ import annotations
@@ -64,11 +64,11 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 FLUSHER_THREADS = 8
-"""As many syncs at once as Kafka makes with its default `num.io.threads`: the file system shares commits among them."""
+"""The number of concurrent fsyncs, equal to Kafka's default `num.io.threads`. The file system batches their commits."""
 
 
 class Node:
-    """A broker, a controller, or both. `start` and `stop` once each, on the same loop."""
+    """A broker, a controller, or both. Call `start` and `stop` once each, on the same event loop."""
 
     def __init__(
         self,
@@ -82,15 +82,15 @@ class Node:
         new_io: NewIo | None = None,
         optional_services: Callable[[Broker, Network], list[Service]] | None = None,
     ) -> None:
-        """See `Runtime` for the two clocks.
+        """Create a node without starting it. `Runtime` explains the two clocks.
 
-        `new_io` None: disk work runs on threads, or in the event loop if the disk is in memory.
-        `optional_services` returns those that are switched on, such as the Schema Registry. Only brokers have them.
+        If `new_io` is None, disk I/O runs on threads, or on the event loop for an in-memory disk. `optional_services`
+        returns the enabled extra services, such as the Schema Registry, and is used only on brokers.
         """
         self.config = config
         self.node_id = config.node_id
         self.bootstrap_servers = ""
-        """The address for clients, once the node has started; of a controller alone, that of its listener."""
+        """The address for clients, set during startup. On a controller-only node it is the controller listener's."""
         self._disk = disk
         self._clock, self._kafka_clock = clock, kafka_clock
         self._network = network or network_of(config)
@@ -104,16 +104,19 @@ class Node:
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
         self.failed: asyncio.Future[str]
-        """Resolved with the reason when the node cannot continue; its owner must then `halt` it if it has started."""
+        """Resolves with the reason when the node cannot continue.
+
+        If it has started, its owner must then call `halt`.
+        """
         self.handed_over: asyncio.Future[None]
-        """Resolved when a hand-over has removed the node from its cluster; its owner should then `stop` it."""
+        """Resolves when a hand-over has removed the node from its cluster. Its owner should then call `stop`."""
         self._leaving: asyncio.Task[None] | None = None
         self._starting: asyncio.Task[None] | None = None
         self._is_interrupted = False
 
     @property
     def broker_epoch(self) -> int:
-        """The epoch of the broker's registration, -1 before it."""
+        """The epoch of the broker's registration, or -1 until it has registered."""
         lifecycle = self.broker.lifecycle if self._has_metadata else None
         return -1 if lifecycle is None else lifecycle.broker_epoch
 
@@ -150,7 +153,7 @@ class Node:
                 self.log_dirs.close_unused()
             if self._is_interrupted and isinstance(error, asyncio.CancelledError):
                 assert task is not None
-                if task.uncancel() == 0:  # otherwise the caller has cancelled the start, too
+                if task.uncancel() == 0:  # otherwise the caller has cancelled startup too
                     raise StorageError(self.failed.result()) from None
             raise
         finally:
@@ -161,11 +164,11 @@ class Node:
         log.info("started node %d on %s in %.0f ms", self.node_id, self.bootstrap_servers, took_ms)
 
     def _delay_reason(self) -> str:
-        """Why the start takes long; empty if unknown."""
+        """Return why startup is taking long, or "" if that is unknown."""
         if not self._has_metadata or self.metadata.is_alone:
             return ""
         raft = self.metadata.log.raft
-        # The leader of the last run stays in quorum-state, also if it is gone.
+        # A leader id alone proves nothing: quorum-state keeps the last run's leader even if it is gone.
         has_leader = self.metadata.controller_id >= 0 and (
             raft.leader_high_watermark > 0 or raft.leader_id == self.node_id
         )
@@ -224,7 +227,7 @@ class Node:
             machine = await self._listeners.machine_name() if needs_machine_name(config) else ""
             self.metadata.announce(controller_endpoints(config, ports, machine))
         lost = LostData(self.broker) if self._is_broker else None
-        is_alone = self.metadata.is_alone  # then its log has the complete metadata
+        is_alone = self.metadata.is_alone  # a sole voter's own log has the complete metadata
         if lost is not None and is_alone:
             await self._load(log_dirs, lost)
         elif lost is not None:
@@ -248,7 +251,7 @@ class Node:
             lost.finish()
 
     def _new_services(self, listeners: NodeListeners) -> list[Service]:
-        """Every subsystem of this node, in the order in which they start."""
+        """Create this node's services, in startup order."""
         broker = self.broker
         if broker.lifecycle is None:
             return [LogDirectories(broker, self._fail), ClientQuotaService(broker), PeriodicWork(broker)]
@@ -293,7 +296,7 @@ class Node:
         self.bootstrap_servers = address_text(addresses[0].host, addresses[0].port)
 
     async def _load(self, log_dirs: LogDirs, lost: LostData) -> None:
-        """Open all partitions, off the event loop: a long recovery can be interrupted."""
+        """Open all partition logs off the event loop, so that a long recovery can be interrupted."""
         image, node_id = self.metadata.image, self.node_id
         configs: dict[str, LogConfig] = {}
 
@@ -303,8 +306,8 @@ class Node:
             return configs[topic]
 
         def belongs(topic: str, index: int, topic_id: bytes | None) -> bytes | None:
-            # A log without a topic id is identified by its name. Kafka treats it as a stray log; klamm may acknowledge
-            # the first records before the id is in the file.
+            # A log without a topic id is matched by name. Kafka would treat it as a stray log, but klamm may
+            # acknowledge the first records before the id is written to disk.
             known = image.topics.by_name.get(topic) if topic_id is None else image.topics.by_id.get(topic_id)
             registration = None if known is None or known.name != topic else known.partitions.get(index)
             if registration is None or node_id not in registration.replicas:
@@ -321,7 +324,7 @@ class Node:
             if isinstance(loaded := self.runtime.steps.begin(loading.run(io)), Reply):
                 await loaded
         finally:
-            loading.stop()  # if the start was cancelled
+            loading.stop()  # in case startup was cancelled
             io.close()
         log_dirs.finish_load(loading)
 
@@ -338,7 +341,7 @@ class Node:
             self._leaving = spawn(self._await_hand_over(), "wait for the end of the hand-over", self._stop_leaving)
 
     def _stop_leaving(self, error: Exception) -> None:
-        """Let the next change of the metadata try again."""
+        """Allow the next metadata change to retry."""
         self._leaving = None
 
     async def _await_hand_over(self) -> None:
@@ -351,7 +354,7 @@ class Node:
         self._has_left = True
         self._leave_cluster()
         directory = metadata_directory(self.log_dirs, self.config.metadata_log_dir)
-        with contextlib.suppress(OSError):  # without the file, the next start joins the cluster as an empty node
+        with contextlib.suppress(OSError):  # without this file, the next startup rejoins the cluster as an empty node
             directory.disk.write_atomic(f"{directory.path}/{HANDED_OVER}", b"")
         log.info("node %d has handed everything over, and has left the cluster", self.node_id)
         self.handed_over.set_result(None)
@@ -362,14 +365,14 @@ class Node:
 
     def _fail(self, reason: str) -> None:
         if self.failed.done():
-            return  # the node may meet the same error again until it has stopped
+            return  # the same error may recur until the node has stopped
         log.critical("fatal error, stopping this node: %s", reason)
         self.failed.set_result(reason)
-        # Not at once: the caller may be the start itself, which then ends with the error.
+        # Defer this, because the caller may be the startup task itself, which then fails with the error anyway.
         asyncio.get_running_loop().call_soon(self._interrupt_start)
 
     def _interrupt_start(self) -> None:
-        """End a start that may wait for what can no longer happen, such as the end of an unreadable metadata log."""
+        """Cancel startup, which may be waiting for something that cannot happen now, such as reading a failed log."""
         if self._starting is not None:
             self._is_interrupted = True
             self._starting.cancel()
@@ -387,16 +390,17 @@ class Node:
     # --- stopping
 
     async def leave(self) -> None:
-        """Hand over leadership to other brokers: the first part of `stop`.
+        """Hand over partition leadership to other brokers. This is the first part of `stop`.
 
-        When several nodes stop together, all must leave before the first one stops: it may be the controller.
+        When several nodes stop together, all must leave before any of them stops, because that one may be the
+        controller.
         """
         lifecycle = self.broker.lifecycle
         if lifecycle is None or self._has_left:
             return
         self._has_left = True
         if not self.config.bool("controlled.shutdown.enable"):
-            return  # its partitions have no leader until the controller misses its heartbeats
+            return  # its partitions stay leaderless until its session expires
         try:
             await lifecycle.controlled_shutdown()
         except KafkaError as error:
@@ -405,7 +409,8 @@ class Node:
     async def stop(self, *, awaits_successor: bool = True) -> None:
         """Stop cleanly: close connections, write and sync all data, and mark the logs as clean.
 
-        `awaits_successor` is false if the other voters stop, too: then none of them can lead the quorum next.
+        Pass `awaits_successor=False` if the other voters are stopping too, so that none of them can become the quorum
+        leader.
         """
         await self.leave()
         await self._stop_services()
@@ -418,7 +423,10 @@ class Node:
         log.info("stopped node %d", self.node_id)
 
     async def halt(self) -> None:
-        """Stop at once without writing anything, as Kafka does without metadata. The next start recovers the logs."""
+        """Stop immediately without writing anything, as Kafka does on a fatal error.
+
+        The next startup recovers the logs.
+        """
         await self._stop_services()
         self._leave_cluster()
         await self._close_listeners()
@@ -442,7 +450,7 @@ class Node:
     async def _close_listeners(self) -> None:
         if self._listeners is not None:
             await self._listeners.close()
-        self.runtime.close()  # no check of a batch may end after the logs are closed
+        self.runtime.close()  # no batch validation may complete after the logs are closed
 
 
 def _new_cleaner_child() -> CleanerChild:

@@ -1,4 +1,4 @@
-"""Work on the logs at regular intervals: checkpoints, retention, flushes, expiration of producers."""
+"""Schedules periodic log maintenance: checkpoints, retention, flushes and producer id expiration."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NEVER_MS: Final = 1 << 53
 
 
 class PeriodicWork(Service):
-    """Runs on controllers as well, for their metadata log. The intervals are settings."""
+    """Runs the periodic log tasks at their configured intervals. Controllers need it too, for the metadata log."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -51,7 +51,7 @@ class PeriodicWork(Service):
             self._timers[setting] = clock.call_later(interval_ms, run)
 
         if interval_ms < _NEVER_MS:
-            # Unless the delay is set, work with a short interval begins sooner than in Kafka.
+            # Unless the initial delay is set explicitly, tasks with a short interval start sooner than in Kafka.
             first_ms = broker.config.long(_DELAY)
             if not broker.config.is_set(_DELAY):
                 first_ms = min(first_ms, interval_ms)
@@ -59,7 +59,7 @@ class PeriodicWork(Service):
 
 
 def expire_producers(broker: Broker) -> None:
-    """Begin to remove the expired producers of all logs."""
+    """Start removing expired producers from all logs."""
     expiration_ms = broker.settings.broker(broker.metadata.image, "producer.id.expiration.ms")
     assert isinstance(expiration_ms, int)  # the setting can change while the broker runs
     broker.log_dirs.set_producer_id_expiration(expiration_ms)

@@ -1,4 +1,4 @@
-"""Ids for idempotent producers, from blocks that the controller allocates (KIP-730)."""
+"""Hands out producer ids from blocks that the controller allocates (KIP-730)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _PREFETCH_BELOW: Final = 100
 
 
 class ProducerIds:
-    """Every id is unique in the cluster, also after restarts."""
+    """A broker's supply of producer ids. Every id is unique in the cluster, even across restarts."""
 
     def __init__(self, broker_id: int, controller: ControllerChannel, lifecycle: BrokerLifecycle) -> None:
         self._broker_id = broker_id
@@ -35,20 +35,20 @@ class ProducerIds:
         self._lifecycle = lifecycle
         self._ids = range(0)
         self._next_ids = range(0)
-        """The next block."""
+        """The prefetched next block."""
         self._is_allocating = False
         self._wait = ControllerWait(controller)
 
     def when_available(self, respond: Callable[[], R]) -> R | Reply[R]:
-        """Call `respond` when an id is available, or after a moment without one."""
+        """Call `respond` once an id is available, or after a short timeout."""
         if not self._ids and not self._next_ids:
             self._allocate()
         return self._wait.respond(() if self._ids or self._next_ids else (_BLOCK,), respond)
 
     def next(self) -> int:
-        """An unused producer id. Raises KafkaError (COORDINATOR_LOAD_IN_PROGRESS) while none is available.
+        """Return an unused producer id. Raises KafkaError (COORDINATOR_LOAD_IN_PROGRESS) while none is available.
 
-        This is Kafka's code: producers before Kafka 3.4 treat most other retriable errors as fatal.
+        Kafka uses this error code because producers before 3.4 treat most other retriable errors as fatal.
         """
         if not self._ids:
             self._ids, self._next_ids = self._next_ids, self._ids

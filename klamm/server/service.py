@@ -10,22 +10,22 @@ if TYPE_CHECKING:
 
 
 class Service:
-    """One subsystem of a node; a method that is not overridden does nothing.
+    """The base class of a node's subsystems. Methods that are not overridden do nothing.
 
-    The node starts its services in the order of its list, and stops them in the reverse order.
+    The node starts its services in list order, and stops them in reverse order.
     """
 
     async def start(self, image: MetadataImage) -> None:
-        """Begin to work. The logs are loaded; a broker is registered, but still fenced."""
+        """Start the service. The logs are loaded by now, and a broker is registered but still fenced."""
 
     async def open(self) -> None:
-        """Begin to serve clients: the broker is unfenced. Raises OSError."""
+        """Start serving clients. The broker is unfenced by now. Raises OSError."""
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The metadata has changed since `start` was called."""
+        """Handle a metadata change that came after `start` was called."""
 
     def on_leadership(self, partition: Partition, leads: bool) -> None:
-        """This broker has become the leader of a partition, or has resigned. May be called before `start`."""
+        """Handle this broker gaining or losing the leadership of a partition. May be called before `start`."""
 
     async def stop(self) -> None:
-        """End all work. Also called if `start` has failed or was never called."""
+        """Stop the service. This is called even if `start` failed or was never called."""

@@ -1,4 +1,4 @@
-"""Logs why a start takes long, for example because there is no metadata quorum to join."""
+"""Logs why startup is taking long, for example because there is no metadata quorum to join."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class StartWatch:
 
 
 def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
-    """The reason while the quorum has no leader, with the command that may be missing."""
+    """Return a message saying that the quorum has no leader, with a hint on how to fix it."""
     servers = config.quorum_bootstrap_servers or tuple(config.quorum_voters.values())
     # Port 0 means this node, see sources/profiles.py.
     addresses = ", ".join(f"{server.host}:{server.port}" for server in servers if server.port)

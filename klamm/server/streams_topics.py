@@ -21,14 +21,14 @@ _Creatable = CreateTopicsRequest.CreatableTopic
 
 
 class StreamsTopics:
-    """Members send heartbeats until the topics exist, so that failed creations are tried again."""
+    """Creates streams topics in the background. Each member heartbeat retries a failed creation."""
 
     def __init__(self, controller: ControllerChannel, clock: Clock) -> None:
         self._controller, self._clock = controller, clock
         self._creating: set[str] = set()
-        """Names in requests to the controller that have no response yet."""
+        """The names of topics whose creation request is in flight."""
         self._failures: dict[str, tuple[int, str]] = {}
-        """Name -> when to forget the failure, and its reason."""
+        """Recent failures by topic name, as (expiry time, reason)."""
 
     def create(self, topics: Iterable[TopicInfo], keep_ms: int) -> None:
         """Request the creation of topics. A failure is kept for `keep_ms`."""
@@ -41,7 +41,7 @@ class StreamsTopics:
         self._controller.send(request).then(lambda result: self._created(names, result, keep_ms))
 
     def failures(self, names: Iterable[str]) -> dict[str, str]:
-        """The reasons why topics could not be created, for those that have failed lately."""
+        """Return the reason for each of these topics whose creation failed recently."""
         now_ms = self._clock.time_ms()
         self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > now_ms}
         return {name: self._failures[name][1] for name in names if name in self._failures}
@@ -58,7 +58,7 @@ class StreamsTopics:
             if topic.error_code not in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 reason = topic.error_message or errors.info(topic.error_code).message
                 self._failures[topic.name] = until_ms, reason
-                if reason != known:  # members cause another attempt with every heartbeat
+                if reason != known:  # log it only once, because every heartbeat retries
                     log.warning("cannot create topic %s of a streams application: %s", topic.name, reason)
 
 

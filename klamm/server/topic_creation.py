@@ -1,4 +1,4 @@
-"""Automatic creation of topics: those that clients request by name, and internal ones."""
+"""Auto-creates internal topics, and topics that clients ask for by name."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ SCHEMAS_TOPIC: Final = "_schemas"
 
 _REPLICAS: Final = "default.replication.factor"
 _DELETED_MAX: Final = 10000
-"""The number of remembered names of deleted topics."""
+"""The maximum number of deleted topic names to remember."""
 TOPICS_PER_STEP: Final = 64
 
 
 class TopicCreation:
-    """Creates topics with the broker's defaults; internal ones with their own counts and configurations."""
+    """Auto-creates topics with the broker's defaults, and internal topics with their dedicated settings."""
 
     def __init__(self, config: BrokerConfig, metadata: MetadataNode, controller: ControllerChannel) -> None:
         self._config = config
@@ -50,22 +50,24 @@ class TopicCreation:
         self._metadata = metadata
         self._wait = ControllerWait(controller)
         self.creating: set[str] = set()
-        """Names in requests to the controller that have no response yet."""
+        """The names of topics whose creation request is in flight."""
         self._deleted: dict[str, None] = {}
-        """Names of deleted topics that have not been requested since, the latest last."""
+        """The names of deleted topics that no client has asked for since, oldest first."""
         self.automatic: set[str] = set()
-        """The topics that this broker has had created, until they are deleted."""
+        """The names of existing topics that this broker auto-created."""
         self.known_counts: dict[str, int] = {}
-        """Name -> partitions, for topics that a reset has deleted under connected consumers."""
+        """The partition counts of topics that a reset has deleted while consumers were connected."""
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
     def create(self, names: Sequence[str], *, waits: bool = True) -> Work[MetadataImage]:
-        """Request the creation of topics that do not exist. Returns the image for the response: the one that has them,
-        or the current one after a moment. Without `waits` it is the one before the creation, as in Kafka.
+        """Ask the controller to create topics, and return the metadata image from which to build the response.
 
-        The first response after a deletion does not have the topic, as in Kafka: a client may be checking that the
-        deletion is complete, and must not see the new topic. That is not so for a topic in `known_counts`.
+        With `waits`, that is the image that has the topics, or the current one after a short timeout. Without it, it is
+        the image from before the creation, as in Kafka.
+
+        The first response after a topic's deletion also uses the earlier image, because the client may be checking that
+        the deletion is complete. Topics in `known_counts` are exempt from that.
         """
         before = self._metadata.image
         deleted = [name for name in names if name in self._deleted and name not in self.known_counts]
@@ -141,11 +143,11 @@ class TopicCreation:
         )
 
     def _own(self, name: str) -> int:
-        """A default for new topics if this broker's configuration has it; -1 leaves it to the controller."""
+        """Return a default for new topics if this broker sets it explicitly, or -1 to let the controller choose."""
         return self._config.int(name) if self._config.is_set(name) else -1
 
     def _internal_configs(self, name: str) -> list[tuple[str, str]]:
-        """The configs that Kafka's coordinators request for their topics."""
+        """Return the configs that Kafka's coordinators use for their internal topics."""
         config = self._config
         if name == "__consumer_offsets":
             return [
@@ -171,7 +173,7 @@ class TopicCreation:
 
 
 def schemas_topic(replication_factor: int) -> Creatable:
-    """The topic of a Schema Registry, also if a client requests it first: retention would delete the schemas."""
+    """Return the Schema Registry's topic. It is compacted even if a client auto-creates it, or schemas would expire."""
     return Creatable(
         name=SCHEMAS_TOPIC,
         num_partitions=1,
@@ -182,6 +184,6 @@ def schemas_topic(replication_factor: int) -> Creatable:
 
 
 def _first_names(names: Sequence[str]) -> str:
-    """Up to 10 names for a log line; a request may have thousands."""
+    """Format up to 10 names for a log line, since a request may have thousands."""
     more = len(names) - 10
     return ", ".join(names[:10]) + (f" and {more} more" if more > 0 else "")

@@ -1,4 +1,4 @@
-"""Topics, partitions and brokers as the responses on a listener describe them."""
+"""Helpers that describe brokers and partitions as clients on a given listener see them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state",
 
 
 class ImageNames(NamedTuple):
-    """A `TopicLookup`."""
+    """A `TopicLookup` that resolves topic ids in the broker's current metadata image."""
 
     broker: Broker
 
@@ -41,7 +41,7 @@ class BrokerAddress(NamedTuple):
 def broker_addresses(
     cluster: ClusterImage, listener_name: str, reached: ReachedAddress | None = None, *, include_fenced: bool = False
 ) -> list[BrokerAddress]:
-    """The brokers that have that listener, by id, for a client that has reached this node at `reached`."""
+    """Return the addresses of the brokers that have this listener. `reached` is where the client reached this node."""
     addresses = []
     for broker in cluster.brokers.values():
         endpoint: Endpoint | None = broker.listeners.get(listener_name)
@@ -52,10 +52,10 @@ def broker_addresses(
 
 
 def controller_for_clients(cluster: ClusterImage, listener_name: str, controller_id: int, own_id: int) -> int:
-    """The broker that responses name as the controller; -1 if there is none (KIP-590).
+    """Return the broker id that responses report as the controller, or -1 if there is none (KIP-590).
 
-    Clients cannot reach a node that is only a controller, but every broker forwards requests. The active controller is
-    preferred, since it does not have to forward, then this broker (`own_id`).
+    Clients cannot reach a dedicated controller, but any broker forwards their requests. The first choice is the active
+    controller, which need not forward, and the second is this broker (`own_id`).
     """
     brokers = cluster.brokers
     for broker_id in (controller_id, own_id, *brokers):
@@ -66,7 +66,7 @@ def controller_for_clients(cluster: ClusterImage, listener_name: str, controller
 
 
 def on_listener(cluster: ClusterImage, broker_ids: Iterable[int], listener_name: str) -> list[int]:
-    """Those of the brokers that are not fenced and have the client's listener."""
+    """Return those of `broker_ids` that are unfenced and have the client's listener."""
     reachable = []
     for broker_id in broker_ids:
         broker = cluster.brokers.get(broker_id)
@@ -76,7 +76,7 @@ def on_listener(cluster: ClusterImage, broker_ids: Iterable[int], listener_name:
 
 
 def leader_error(cluster: ClusterImage, partition: PartitionRegistration, listener_name: str) -> int:
-    """NONE, LEADER_NOT_AVAILABLE, or LISTENER_NOT_FOUND when the leader is not on the client's listener."""
+    """Return NONE, LEADER_NOT_AVAILABLE, or LISTENER_NOT_FOUND if the leader lacks the client's listener."""
     leader = cluster.brokers.get(partition.leader)
     if leader is None or leader.fenced:
         return errors.LEADER_NOT_AVAILABLE
@@ -84,7 +84,7 @@ def leader_error(cluster: ClusterImage, partition: PartitionRegistration, listen
 
 
 def offline_replicas(cluster: ClusterImage, partition: PartitionRegistration) -> list[int]:
-    """Replicas whose broker is gone or fenced, or whose directory has failed."""
+    """Return the replicas whose broker is unregistered or fenced, or whose directory has failed."""
     offline = []
     for replica, directory in zip(partition.replicas, partition.directories, strict=True):
         broker = cluster.brokers.get(replica)

@@ -1,5 +1,6 @@
-"""Settings of brokers, topics, groups, client metrics subscriptions and quotas, with Kafka's names and meanings.
+"""Configs of brokers, topics, groups, client metrics subscriptions and quotas, with Kafka's names and meanings.
 
-`definitions` has all keys, `broker_config` reads the configuration of a node, `layers` and `describe` find effective
-values and their sources, `alter` and `resource_rules` check changes. Importing the package does not import them.
+Begin with `broker_config.py`, which loads a node's static configuration. `definitions.py` lists all keys. `layers.py`
+and `describe.py` work out effective values and their sources. `alter.py` and `resource_rules.py` validate changes.
+Importing the package imports none of these modules.
 """

@@ -23,12 +23,12 @@ class Address(NamedTuple):
 
 
 def address_text(host: str, port: int) -> str:
-    """`host:port`, with brackets around an IPv6 address."""
+    """Format an address as `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def parse_address(text: str) -> Address | None:
-    """Parse `host:port`. None if it is invalid."""
+    """Parse `host:port`. Return None if it is invalid."""
     match = re.fullmatch(_HOST_PORT, text)
     if match is None:
         return None
@@ -37,12 +37,12 @@ def parse_address(text: str) -> Address | None:
 
 
 def is_host(text: str) -> bool:
-    """Whether `text` has only characters of host names and addresses."""
+    """Return whether `text` contains only characters that are allowed in host names and IP addresses."""
     return re.fullmatch(_HOST, text) is not None
 
 
 def parse_voters(entries: Iterable[str]) -> dict[int, Address] | None:
-    """Parse the `id@host:port` entries of controller.quorum.voters. None if one is invalid."""
+    """Parse the `id@host:port` entries of controller.quorum.voters. Return None if any entry is invalid."""
     voters: dict[int, Address] = {}
     for entry in entries:
         node_id, at, rest = entry.partition("@")

@@ -1,7 +1,7 @@
-"""Checks of the settings that a resource would have after AlterConfigs or IncrementalAlterConfigs.
+"""Validates the settings that a resource would have after AlterConfigs or IncrementalAlterConfigs.
 
-The controller responds with INVALID_CONFIG. The broker that gets the request responds with INVALID_REQUEST for settings
-that it cannot change while it runs.
+The controller rejects invalid settings with INVALID_CONFIG. The broker that receives the request rejects settings that
+cannot be changed at run time with INVALID_REQUEST.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from klamm.server.config.layers import Layers
 from klamm.server.config.resource_rules import check_client_metrics, check_group, check_topic
 from klamm.server.config.values import ConfigError, parse, split_list
 
-# Keys of a single listener that can also be set for all brokers.
+# Listener-prefixed keys that may also be set as a cluster-wide default.
 _CLUSTER_LEVEL_LISTENER_KEYS: Final = frozenset(
     {"max.connections", "max.connection.creation.rate", "num.network.threads"}
 )
-# Kafka reloads these only if they are set for a listener.
+# Kafka can update these keys dynamically only if they have a listener prefix.
 _LISTENER_ONLY_KEYS: Final = frozenset(
     {
         "ssl.keystore.type",
@@ -52,9 +52,9 @@ _LISTENER_ONLY_KEYS: Final = frozenset(
 
 
 def check_settings(kind: Kind, resource_name: str, layers: Layers, settings: Mapping[str, str]) -> None:
-    """Check all settings that a resource would have after a change. `layers.resource` are its current settings.
+    """Validate `settings`, the complete settings of a resource after a change.
 
-    Raises KafkaError with the code of the controller's response.
+    `layers.resource` holds the current settings. Raises KafkaError with the error code for the controller's response.
     """
     if kind == TOPIC:
         check_topic(layers._replace(resource=settings), layers.resource)
@@ -69,7 +69,7 @@ def check_settings(kind: Kind, resource_name: str, layers: Layers, settings: Map
 
 
 def check_broker_name(name: str) -> None:
-    """Raises KafkaError (INVALID_REQUEST) unless `name` is a node id, or empty for all brokers."""
+    """Raise KafkaError (INVALID_REQUEST) unless `name` is a node id or empty, which means all brokers."""
     if not name:
         return
     node_id = parse_node_id(name)
@@ -80,10 +80,10 @@ def check_broker_name(name: str) -> None:
 
 
 def check_dynamic_broker_settings(settings: Mapping[str, str], *, per_broker: bool) -> None:
-    """Raises KafkaError (INVALID_REQUEST) for settings that brokers cannot change while they run.
+    """Raise KafkaError (INVALID_REQUEST) for settings that are invalid or cannot be changed on a running broker.
 
-    `per_broker`: the settings of a single broker. Names that Kafka does not define are accepted, as plugins may use
-    them.
+    `per_broker` is true for the settings of one broker, and false for the cluster-wide defaults. Names that Kafka does
+    not define are accepted, because plugins may use them.
     """
     keys = {name: key for name in settings if (key := broker_key(name)) is not None}
     fixed = [name for name in keys if listener_base_name(name) is None and not is_dynamic(name)]

@@ -20,7 +20,7 @@ ACL_AUTHORIZERS: Final = (
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 )
-"""Those of the releases with ZooKeeper have the same settings and rules as the standard one."""
+"""The accepted authorizer classes. The two ZooKeeper-era ones have the same settings and rules as the standard one."""
 
 
 class AuthorizerSettings(NamedTuple):
@@ -30,7 +30,10 @@ class AuthorizerSettings(NamedTuple):
 
 
 def authorizer_settings(texts: Mapping[str, str]) -> AuthorizerSettings | None:
-    """None without an authorizer. `texts`: the unparsed settings of a node. Raises ConfigError."""
+    """Parse the authorizer settings from a node's unparsed settings. Raises ConfigError.
+
+    Returns None if no authorizer is configured.
+    """
     if not texts.get(CLASS_NAME, "").strip():
         return None
     users = [user.strip() for user in texts.get(SUPER_USERS, "").split(";")]
@@ -42,12 +45,15 @@ def authorizer_settings(texts: Mapping[str, str]) -> AuthorizerSettings | None:
 
 
 def is_open_by_default(texts: Mapping[str, str]) -> bool:
-    """Whether everyone may use what no ACL is about. Any authorizer can then be replaced by the standard one."""
+    """Return whether everyone may access resources that have no ACLs.
+
+    If so, the standard authorizer can stand in for an authorizer class that klamm does not have.
+    """
     return is_true(texts.get(OPEN_BY_DEFAULT))
 
 
 def unused(texts: Mapping[str, str]) -> str | None:
-    """The warning for settings of an authorizer without an authorizer, or for an authorizer that is replaced."""
+    """Return a warning if the authorizer class is replaced, or if authorizer settings are set without an authorizer."""
     authorizer = texts.get(CLASS_NAME, "").strip()
     if authorizer not in ("", STANDARD_AUTHORIZER):
         return f"{CLASS_NAME}: {authorizer} is not available, {STANDARD_AUTHORIZER} is used"

@@ -1,7 +1,7 @@
-"""Changes of broker settings and log levels, as far as a broker handles them itself.
+"""The broker's part of AlterConfigs and IncrementalAlterConfigs, for broker settings and log levels.
 
-Only a broker knows whether it can apply a setting while it runs, so it checks changes before it forwards them to the
-controller. Changes of log levels are not forwarded.
+Only a broker knows whether it can apply a setting at run time, so it validates changes before it forwards them to the
+controller. Log level changes are applied locally and not forwarded.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ BROKER_LOGGER_RESOURCE = 8
 
 
 def check_incremental(broker: Broker, name: str, changes: Sequence[Alteration]) -> None:
-    """IncrementalAlterConfigs of a broker resource (`name` empty: all brokers). Raises KafkaError."""
+    """Validate IncrementalAlterConfigs for broker `name`, or for all brokers if it is empty. Raises KafkaError."""
     _check_form(changes)
     _check_broker_id(broker, name)
     current, rules = broker.metadata.image.config(BROKER_RESOURCE, name), ServerConfigRules(broker.config)
@@ -54,7 +54,7 @@ def check_incremental(broker: Broker, name: str, changes: Sequence[Alteration]) 
 
 
 def check_replacement(broker: Broker, name: str, changes: Sequence[Alteration]) -> None:
-    """AlterConfigs of a broker resource: the settings of `changes` replace all others. Raises KafkaError."""
+    """Validate AlterConfigs for a broker resource, where `changes` replace all its settings. Raises KafkaError."""
     _check_form(changes)
     _check_broker_id(broker, name)
     settings = {key: value for key, _, value in changes if value is not None}
@@ -68,7 +68,7 @@ def _check_form(changes: Sequence[Alteration]) -> None:
 
 
 def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: Mapping[str, str | None]) -> None:
-    """`after`: all settings of the resource; `named`: those in the request."""
+    """Validate a change. `after` has all settings of the resource after it, and `named` only those in the request."""
     check_dynamic_broker_settings(after, per_broker=bool(name))
     refuse_protection(broker.config.static, named)
     of_all, own = (broker.metadata.image.config(BROKER_RESOURCE, one) for one in ("", str(broker.node_id)))
@@ -95,11 +95,11 @@ _THREADS: Final = (
     "num.recovery.threads.per.data.dir", "remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size",
     "remote.log.manager.expiration.thread.pool.size", "remote.log.manager.follower.thread.pool.size",
 )  # fmt: skip
-"""Thread counts that can only change gradually, even where klamm does not use them."""
+"""Thread counts that one change can at most halve or double. The rule applies even to those that klamm ignores."""
 
 
 def _refused_change(before: Layers, after: Layers) -> str:
-    """Why a running broker of Kafka does not accept a change of valid settings; empty if it does."""
+    """Return why a running Kafka broker would reject this change of valid settings, or "" if it would accept it."""
     for name in _THREADS:
         current, threads = before.integer(name), after.integer(name)
         if threads != current and (reason := _refused_threads(name, current, threads)):
@@ -117,7 +117,7 @@ def _refused_change(before: Layers, after: Layers) -> str:
 
 
 def _refused_threads(name: str, current: int, threads: int) -> str:
-    """A change can at most halve or double the number of threads."""
+    """Return why a new thread count is rejected, or "". One change can at most halve or double the count."""
     if name == "log.cleaner.threads":
         start = "Log cleaner threads"
         too_few, too_many = "cannot be reduced to less than half", "cannot be increased to more than double"
@@ -132,9 +132,10 @@ def _refused_threads(name: str, current: int, threads: int) -> str:
 
 
 def check_own_id(broker: Broker, name: str, kind: str, unexpected: str) -> None:
-    """Raises KafkaError (INVALID_REQUEST) unless `name` is this broker's id.
+    """Raise KafkaError (INVALID_REQUEST) unless `name` is this broker's id.
 
-    Kafka words this for each API: `kind` is "Node" or "Broker", and `unexpected` has places for both ids.
+    Kafka's messages differ by API. `kind` is "Node" or "Broker", and `unexpected` is a format string that takes the
+    expected and the received id.
     """
     node_id = parse_node_id(name)
     if node_id is None:

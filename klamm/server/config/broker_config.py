@@ -1,9 +1,9 @@
-"""The configuration of a node, merged from several layers. Every value is parsed and checked, and has an origin.
+"""Loads a node's configuration from several layers. Every value is parsed and validated, and remembers its origin.
 
-The layers, later ones first in precedence: Kafka's defaults, the profile, the properties file, the environment, the
-command line. The caller passes in the content of the file and the environment. An invalid value is an error in every
-layer. An unknown name is an error in the file and on the command line; in the environment, which other programs use as
-well, it causes a warning (docs/internals/decisions/0002-unknown-settings.md).
+From lowest to highest precedence, the layers are Kafka's defaults, the profile, the properties file, the environment
+and the command line. The caller passes in the file's content and the environment. An invalid value is an error in any
+layer. An unknown name is an error in the file and on the command line, but only a warning in the environment, which
+other programs use as well (docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from klamm.server.config.unsupported import refuse_unserved
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.paths import absolute
 
-# BrokerConfig has getters with the names of these types, which hide them in annotations inside the class.
+# BrokerConfig has methods named `int` and `bool`, which shadow the built-in types in the class's annotations.
 Integer = int
 Boolean = bool
 
@@ -46,9 +46,9 @@ _DIRECTORY_LISTS: Final = frozenset({"log.dirs", "log.dir", "cordoned.log.dirs"}
 
 
 class BrokerConfig:
-    """Immutable. Names are Kafka's; getters raise KeyError for unknown names.
+    """A node's static configuration, which is immutable. The getters take Kafka's names and raise KeyError for others.
 
-    These are the static layers. Dynamic changes are in the metadata; `layers()` combines both.
+    Dynamic changes are stored in the metadata. `layers()` combines them with the static settings.
     """
 
     def __init__(
@@ -58,15 +58,18 @@ class BrokerConfig:
         cluster_id: str | None = None,
         java_properties: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
-        """Use `load` instead. Raises ConfigError if settings are missing or contradict each other."""
+        """Validate merged settings.
+
+        Raises ConfigError if any are missing or contradictory. Callers should use `load`.
+        """
         self._settings = _with_synonyms(settings)
         self._keys = definitions(BROKER)
         self.cluster_id = cluster_id
-        """The cluster id for formatting, from CLUSTER_ID; None if it is not set."""
+        """The cluster id to format the storage with, from CLUSTER_ID, or None if that is not set."""
         self.scram_users: Mapping[tuple[str, str], str] = {}
-        """(mechanism, user) -> password, for formatting, from the variables of Bitnami's image."""
+        """The SCRAM passwords to format the storage with, by (mechanism, user). They come from Bitnami's variables."""
         self.has_added_listener = False
-        """Whether the last of `listeners` is the one for controllers that a single node gets by itself."""
+        """Whether klamm appended a controller listener to `listeners`, as it does for a single node that has none."""
         self.java_properties = java_properties
         """The system properties in KAFKA_OPTS."""
         for key in self._keys.values():
@@ -74,13 +77,15 @@ class BrokerConfig:
                 raise ConfigError(key.name, None, "a value, as there is no default")
         check_listeners(self.listeners, self.roles)
         self.version_limits: Mapping[Integer, Integer] | None = None
-        """API key -> its highest version for clients, or -1; None without `klamm.api.versions`."""
+        """The highest version that clients may use by API key (-1 disables the API), or None without
+        `klamm.api.versions`.
+        """
         if entries := self.strings("klamm.api.versions"):
             from klamm.server.config.version_limits import version_limits
 
             self.version_limits = version_limits(entries)
         self.warnings = (*warnings, *broker_rules.check(self), *ignored_forms(self))
-        """Sentences to log once."""
+        """Warnings for the node to log once."""
 
     @classmethod
     def load(
@@ -124,11 +129,13 @@ class BrokerConfig:
         return config
 
     def of_listener(self, name: str) -> ListenerSettings:
-        """The static settings of TLS and SASL for a listener."""
+        """Return the static TLS and SASL settings of a listener."""
         return ListenerSettings(self.static, name, self.listeners.security_protocols.get(name.upper(), name.upper()))
 
     def get(self, name: str, listener: str = "") -> Value | None:
-        """The value, None if it is not set and has no default. With `listener`, the value for that listener."""
+        """Return a setting's value, or None if it is unset and has no default. `listener` selects that listener's
+        value.
+        """
         if listener:
             return cast("Value | None", self.of_listener(listener).get(name))
         setting = self._settings.get(name)
@@ -138,7 +145,7 @@ class BrokerConfig:
         return None if isinstance(default, Required) else default
 
     def int(self, name: str, listener: str = "") -> Integer:
-        """A SHORT, INT or LONG. It must have a value."""
+        """Return a SHORT, INT or LONG setting, which must have a value."""
         value = self.get(name, listener)
         if not isinstance(value, int) or isinstance(value, bool):
             raise TypeError(f"{name} is not an integer: {value!r}")
@@ -159,14 +166,14 @@ class BrokerConfig:
         return value
 
     def string(self, name: str, listener: str = "") -> str:
-        """A STRING, CLASS or PASSWORD. It must have a value."""
+        """Return a STRING, CLASS or PASSWORD setting, which must have a value."""
         value = self.get(name, listener)
         if not isinstance(value, str):
             raise TypeError(f"{name} is not a string: {value!r}")
         return value
 
     def strings(self, name: str, listener: str = "") -> tuple[str, ...]:
-        """A LIST, empty without a value."""
+        """Return a LIST setting, or an empty tuple if it has no value."""
         value = self.get(name, listener)
         if value is None and self._keys[name].type == "LIST":
             return ()
@@ -177,17 +184,17 @@ class BrokerConfig:
     list = strings
 
     def is_set(self, name: str) -> Boolean:
-        """Whether `name` is set in any layer above the defaults."""
+        """Return whether `name` is set explicitly, in any layer other than the defaults."""
         return name in self._settings
 
     def origin(self, name: str) -> Origin:
-        """The source of the effective value."""
+        """Return where the effective value of a setting comes from."""
         setting = self._settings.get(name)
         return setting.origin if setting is not None else Origin(DEFAULT, "")
 
     @cached_property
     def static(self) -> Mapping[str, str]:
-        """The unparsed text of every setting above the defaults: Kafka's static broker configs."""
+        """The unparsed values of all explicitly set settings, which Kafka calls static broker configs."""
         return MappingProxyType({name: setting.text for name, setting in self._settings.items()})
 
     def changed(
@@ -195,10 +202,10 @@ class BrokerConfig:
         dynamic_default: Mapping[str, str] = MappingProxyType({}),
         dynamic_broker: Mapping[str, str] = MappingProxyType({}),
     ) -> BrokerConfig:
-        """This configuration with dynamic settings for all brokers, and above them those for this broker.
+        """Return a copy of this configuration with the cluster-wide and then the per-broker dynamic settings applied.
 
-        Raises ConfigError for invalid values and contradictions, for which a change must be refused. The `static` layer
-        of the result includes the changes, so `layers()` must be called on the original.
+        Raises ConfigError for invalid values and contradictions, in which case the change must be rejected. The copy's
+        `static` layer includes the dynamic settings, so call `layers()` only on the original.
         """
         settings = dict(self._settings)
         for place, layer in (("all brokers", dynamic_default), ("this broker", dynamic_broker)):
@@ -217,7 +224,7 @@ class BrokerConfig:
         dynamic_default: Mapping[str, str] = MappingProxyType({}),
         dynamic_broker: Mapping[str, str] = MappingProxyType({}),
     ) -> Layers:
-        """The static settings below those in the metadata, for `describe` and the rules of topics and groups."""
+        """Combine the static settings with dynamic ones from the metadata, to describe or validate configs."""
         return Layers(self.static, dynamic_default, dynamic_broker, resource)
 
     @cached_property
@@ -226,7 +233,7 @@ class BrokerConfig:
 
     @cached_property
     def roles(self) -> frozenset[str]:
-        """`broker`, `controller` or both."""
+        """The node's `process.roles`: "broker", "controller" or both."""
         return frozenset(self.strings("process.roles"))
 
     @property
@@ -235,7 +242,7 @@ class BrokerConfig:
 
     @cached_property
     def log_dirs(self) -> tuple[str, ...]:
-        """log.dirs, or log.dir if it is not set."""
+        """The value of log.dirs, or of log.dir if log.dirs is not set."""
         return self.strings("log.dirs") or self.strings("log.dir")
 
     @property
@@ -255,7 +262,7 @@ class BrokerConfig:
 
     @property
     def log_retention_ms(self) -> Integer:
-        """-1: no limit."""
+        """The default retention time, or -1 for no limit."""
         retention_ms = self._ms("log.retention.ms", "log.retention.minutes", "log.retention.hours")
         return max(retention_ms, -1)
 
@@ -278,7 +285,7 @@ class BrokerConfig:
 
 
 class _Loading:
-    """Merges the layers."""
+    """Collects settings layer by layer. A setting added later replaces an earlier one."""
 
     def __init__(self) -> None:
         self.settings: dict[str, Setting] = {}
@@ -290,8 +297,8 @@ class _Loading:
         key = prefixed_key(name)
         if name in _DIRECTORY_LISTS and text.strip() not in ("", "*"):
             self._given_paths[name] = text
-            # Responses have absolute paths. An empty entry stays empty, as it would become the current directory; it is
-            # refused below.
+            # Responses must report absolute paths. An empty entry is left empty and rejected below, because it would
+            # otherwise become the current directory.
             text = Paths.of(*(path and absolute(path) for path in split_list(text)))
         elif name == "metadata.log.dir" and text.strip():
             text = absolute(text.strip())
@@ -301,7 +308,7 @@ class _Loading:
             self.settings[name] = Setting(name, text, _parse(key, name, text, origin), origin)
 
     def add_image_variables(self, environ: Mapping[str, str]) -> Mapping[tuple[str, str], str]:
-        """Add the stores and login modules that the images' variables stand for. Returns their SCRAM users."""
+        """Add the key stores and login modules that container image variables describe. Return their SCRAM users."""
         if not environment.has_image_variables(environ):
             return {}
         from klamm.server.config.sources.bitnami import image_settings
@@ -318,14 +325,14 @@ class _Loading:
         for name, text, line in properties:
             key = prefixed_key(name)
             if secret and key is None and third_party.warning_for(name) is None and not re.fullmatch(_NAME, name):
-                # The error about an unknown name would show a part of the secret.
+                # This line probably continues a secret, and the error for an unknown name would reveal part of it.
                 expected = f"a backslash at the end of each line but the last: {file_name} line {line} is no setting"
                 raise ConfigError(secret, None, expected)
             self.add(name, text, Origin(PROPERTIES, f"{file_name} line {line}"))
             secret = name if key is not None and key.is_sensitive else ""
 
     def complete(self, host: str | None, port: int | None) -> None:
-        """Add the settings of a single-node cluster if there is no other, and apply `host` and `port`."""
+        """Add single-node defaults unless the settings describe a larger cluster, then apply `host` and `port`."""
         advertised = self.settings.get(ADVERTISED)
         is_only_advertised = False
         if advertised is not None and advertised.origin.layer == ENVIRONMENT and LISTENERS not in self.settings:
@@ -341,12 +348,14 @@ class _Loading:
             given.setdefault(LISTENERS, f"PLAINTEXT://{profiles.DEFAULT_HOST}:{profiles.DEFAULT_PORT}")
             changed = with_address(given, host, port)
             if is_only_advertised and host in ANY_HOST and port:
-                changed.pop(ADVERTISED, None)  # both ports are given: the advertised one is mapped to the other
+                changed.pop(ADVERTISED, None)  # keep it: the user maps the advertised port to the bound one
             for name, text in changed.items():
                 self.add(name, text, Origin(OVERRIDE, "--host and --port"))
 
     def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
-        """Use the directories into which earlier versions split a path with a comma, if the data is there."""
+        """Keep using the directories into which earlier klamm versions split a path with a comma, if they hold the
+        data.
+        """
         name = "log.dirs" if "log.dirs" in self.settings else "log.dir"
         if name not in self._given_paths:
             return
@@ -393,7 +402,7 @@ def _parse(key: ConfigKey, name: str, text: str, origin: Origin) -> Value:
 
 
 def _with_synonyms(settings: Mapping[str, Setting]) -> dict[str, Setting]:
-    """If only one of node.id and broker.id is set, it sets both. Raises ConfigError for a broker.id below 0."""
+    """Copy node.id to broker.id or vice versa if only one is set. Raises ConfigError for a negative broker.id."""
     result = dict(settings)
     for name, other in (("node.id", "broker.id"), ("broker.id", "node.id")):
         if name not in settings and other in settings:
@@ -404,14 +413,12 @@ def _with_synonyms(settings: Mapping[str, Setting]) -> dict[str, Setting]:
 
 
 def parse_overrides(arguments: Iterable[str]) -> dict[str, str]:
-    """Parse `key=value` arguments of the command line. Of several values for a key, the last one applies. Raises
-    ConfigError.
-    """
+    """Parse `key=value` command-line arguments. The last value of a repeated key wins. Raises ConfigError."""
     overrides = {}
     for argument in arguments:
         name, equals, text = argument.partition("=")
         if not equals or not re.fullmatch(r"[^\s:]+", name.strip()):
-            # After another separator comes the value, which may be secret.
+            # Hide whatever follows a space, colon or equals sign: it is the value, which may be secret.
             raise ConfigError("--override", re.sub(r"(?s)([\s:=]).+", r"\1...", argument.strip()), "key=value")
         overrides[name.strip()] = text
     return overrides

@@ -1,6 +1,6 @@
-"""Kafka's checks of a node's settings against each other, one function per subject.
+"""Checks that a node's settings are consistent with each other, as Kafka does. There is one function per topic area.
 
-The checks of listeners are in `listeners.py`. Each check raises `ConfigError` for the first invalid setting.
+The listener checks are in `listeners.py`. Each check raises `ConfigError` for the first invalid setting.
 """
 
 from __future__ import annotations
@@ -72,10 +72,10 @@ _BELOW: Final = (
 
 
 def check(config: BrokerConfig) -> tuple[str, ...]:
-    """Run all checks. Returns warnings, a sentence each."""
+    """Run all checks, and return the warnings. Raises ConfigError."""
     for low, high in _ORDERED:
         if config.int(low) > config.int(high):
-            # Of these, requests can only change the assignment intervals.
+            # `sent` is Kafka's message. Only the assignment intervals are dynamic, so only they can cause it.
             is_low = low.startswith("group.") and ".min." in low
             sent = (
                 f"{high} must be greater than or equal to {low}"
@@ -97,7 +97,7 @@ def check(config: BrokerConfig) -> tuple[str, ...]:
 
 
 def _check_protection(config: BrokerConfig) -> None:
-    """Refuse dynamic changes of settings that would be refused at the start."""
+    """Reject dynamic changes to unsupported settings, which would also be rejected at startup."""
     if any(config.origin(name).layer == DYNAMIC for name in config.static):
         for name, value, reason in refusals(config.static):
             raise UnsupportedSettingError(name, value, reason, config.origin(name).place)
@@ -139,7 +139,7 @@ def _check_logs(config: BrokerConfig) -> None:
         raise ConfigError("log.retention.ms", 0, "at least 1, or -1 to keep records forever", sent=sent)
     threads = config.int("log.cleaner.threads")
     buffer_size = config.int("log.cleaner.dedupe.buffer.size")
-    # As in Kafka, an integer division; without cleaner threads any size is valid.
+    # Kafka uses integer division too. Without cleaner threads, any size is valid.
     if threads and buffer_size // threads <= 1024 * 1024:
         sent = f"{REQUIREMENT}log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread."
         raise ConfigError(

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def cleaner_settings(settings: Settings, image: MetadataImage) -> CleanerSettings:
-    """All except those that are defaults of topic settings."""
+    """Return the cleaner's own settings. The `log.cleaner.*` keys that are topic defaults are not included."""
 
     def number(name: str) -> float:
         value = settings.broker(image, name)

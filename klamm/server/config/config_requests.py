@@ -1,4 +1,4 @@
-"""Shared by AlterConfigs and IncrementalAlterConfigs: sends the resources without a result to the controller."""
+"""Forwards config changes to the controller, for both AlterConfigs and IncrementalAlterConfigs."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ if TYPE_CHECKING:
 
 
 def complete(broker: Broker, context: RequestContext, request: Any, results: Mapping[int, Any]) -> Work[Any]:
-    """The response to `request`. `results`: those that this broker has decided, by the index of their resource.
+    """Forward the undecided resources of `request` to the controller, and return the complete response.
 
-    Logs a warning for changed settings without effect.
+    `results` holds the results that this broker has already decided, by resource index. A warning is logged for changed
+    settings that have no effect.
     """
     if results:
         rest = [resource for i, resource in enumerate(request.resources) if i not in results]
-        if not rest:  # works without a controller
+        if not rest:  # no controller is needed
             return response_class(type(request).__schema__.key)(responses=list(results.values()))
         response = yield from _send(broker, context, type(request)(resources=rest, validate_only=request.validate_only))
         others = iter(response.responses)
@@ -43,10 +44,10 @@ def complete(broker: Broker, context: RequestContext, request: Any, results: Map
 
 
 def _send(broker: Broker, context: RequestContext, request: Any) -> Work[Any]:
-    """Send a request to the controller, in an envelope if the response depends on that.
+    """Send a request to the controller, in an Envelope where that makes a difference to the response.
 
-    Controllers accept some broker settings only in an envelope, which shows that a broker has checked them. They also
-    have another error message for an unknown resource type without it.
+    Controllers accept some broker settings only in an Envelope, which shows that a broker has validated them. Their
+    error message for an unknown resource type also differs without one.
     """
     if any(each.resource_type == BROKER_RESOURCE or each.resource_type not in KINDS for each in request.resources):
         return (yield from forward(broker, context, request))

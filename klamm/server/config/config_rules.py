@@ -1,4 +1,4 @@
-"""The controller's `ConfigRules`, based on the tables of `server/config`."""
+"""Implements the controller's `ConfigRules` protocol with the key tables of this package."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ KINDS: dict[int, Kind] = {
     CLIENT_METRICS_RESOURCE: keys.CLIENT_METRICS,
     GROUP_RESOURCE: keys.GROUP,
 }
-"""Resource type of the protocol -> kind of the tables."""
+"""Maps the protocol's resource types to the kinds of key tables."""
 
 
 class ServerConfigRules:
-    """`ConfigRules` for one node."""
+    """Validates configs for the controller, with this node's static configuration as the defaults."""
 
     def __init__(self, config: BrokerConfig) -> None:
         self._config = config
 
     def validate(self, resource_type: int, name: str, configs: Mapping[str, str], existing: Mapping[str, str]) -> None:
-        """Raises KafkaError for invalid settings."""
+        """Raise KafkaError if `configs` are invalid. `existing` holds the resource's current settings."""
         check_settings(KINDS[resource_type], name, self._config.layers(existing), configs)
 
     def is_list(self, resource_type: int, key: str) -> bool:
@@ -49,7 +49,7 @@ class ServerConfigRules:
     def effective_topic_configs(
         self, configs: Mapping[str, str], node: Mapping[str, str], cluster: Mapping[str, str]
     ) -> Sequence[EffectiveConfig]:
-        """The configs of a new topic for the response to CreateTopics (KIP-525)."""
+        """Return the configs of a new topic for the CreateTopics response (KIP-525)."""
         layers = self._config.layers(configs, cluster, node)
         return [
             EffectiveConfig(entry.name, entry.value, entry.read_only, entry.source, entry.is_sensitive)

@@ -1,6 +1,6 @@
-"""All configuration keys by kind and name.
+"""Looks up configuration keys by kind (broker, topic, group, ...) and name.
 
-The tables are imported when first used, which keeps the start of a broker short.
+The key tables are imported on first use, which keeps startup fast.
 """
 
 from __future__ import annotations
@@ -37,21 +37,21 @@ _LISTENER_MECHANISM_KEYS: Final = (
 
 
 class UnknownConfigError(ConfigError):
-    """A key that Kafka does not have. `similar`: names for a "did you mean" hint."""
+    """The error for a key that Kafka does not define. `similar` holds the names for a "did you mean" hint."""
 
     def __init__(self, name: str, kind: str, similar: Iterable[str], origin: str = "") -> None:
         self.similar = tuple(similar)
         hint = f"; did you mean {' or '.join(self.similar)}?" if self.similar else ""
         place = f" ({origin})" if origin else ""
         super().__init__(name, None, f"the name of a {kind} setting", origin)
-        # Clients look for Kafka's words in the response about a topic.
+        # For topics, clients match on Kafka's exact wording.
         start = f"Unknown topic config name: {name}" if kind == TOPIC else f"{name}: unknown {kind} setting"
         self.args = (f"{start}{place}{hint}",)
 
 
 @cache
 def definitions(kind: Kind) -> Mapping[str, ConfigKey]:
-    """The keys of `kind` by name; read-only and cached."""
+    """Return a cached, read-only mapping of the keys of `kind` by name."""
     return MappingProxyType({key.name: key for key in _tables(kind)})
 
 
@@ -64,16 +64,16 @@ def parse(kind: Kind, name: str, text: str) -> Value:
 
 
 def unknown(kind: Kind, name: str, origin: str = "") -> UnknownConfigError:
-    """The error for an unknown key, with similar names."""
+    """Return the error for an unknown key, with suggestions of similar names."""
     from difflib import get_close_matches
 
     return UnknownConfigError(name, kind, get_close_matches(name, definitions(kind), n=2, cutoff=0.75), origin)
 
 
 def broker_key(name: str) -> ConfigKey | None:
-    """The broker key of `name`, which may have a listener prefix.
+    """Return the definition of broker setting `name`, which may have a listener prefix, or None if it is unknown.
 
-    Includes quota keys, which can be set for brokers, but only dynamically.
+    Broker quota keys are included, although they can only be set dynamically.
     """
     keys = definitions(BROKER)
     key = keys.get(name) or definitions(BROKER_QUOTA).get(name)
@@ -83,7 +83,7 @@ def broker_key(name: str) -> ConfigKey | None:
 
 
 def listener_base_name(name: str) -> str | None:
-    """KEY of `listener.name.NAME.KEY` or `listener.name.NAME.MECHANISM.KEY`, None for any other name."""
+    """Return KEY from `listener.name.NAME.KEY` or `listener.name.NAME.MECHANISM.KEY`, or None for other names."""
     match = re.fullmatch(_LISTENER_PREFIX, name)
     if match is None:
         return None
@@ -92,7 +92,7 @@ def listener_base_name(name: str) -> str | None:
 
 
 def is_dynamic(name: str) -> bool:
-    """Whether brokers apply changes of this key while they run (Kafka's ALL_DYNAMIC_CONFIGS)."""
+    """Return whether this key can be changed on a running broker (Kafka's ALL_DYNAMIC_CONFIGS)."""
     key = definitions(BROKER).get(name)
     return key.update_mode != READ_ONLY if key is not None else name in definitions(BROKER_QUOTA)
 

@@ -1,7 +1,7 @@
-"""DescribeConfigs as pure functions: the value of a setting, its source, and the values that it overrides.
+"""Computes DescribeConfigs entries: each setting's value, its source, and the values that it overrides.
 
-The order of synonyms is that of Kafka's ConfigHelper, and so are the cases in which a value that was set has the source
-DEFAULT_CONFIG: clients compare them.
+Clients compare these details, so they follow Kafka's ConfigHelper. That includes the order of synonyms, and the cases
+where an explicitly set value is reported with the source DEFAULT_CONFIG.
 """
 
 from __future__ import annotations
@@ -59,10 +59,11 @@ class Synonym(NamedTuple):
 
 
 class ConfigEntry(NamedTuple):
-    """`value` is None if there is none or it is secret. `type` is a ConfigType of the protocol.
+    """One setting in a DescribeConfigs response.
 
-    `synonyms` are in order of precedence, the effective one first. The default of a topic key without a broker key has
-    none.
+    `value` is None if the setting has no value or is secret. `type` is the protocol's ConfigType. `synonyms` are in
+    order of precedence, starting with the effective one. An unset topic key with no matching broker key has no
+    synonyms.
     """
 
     name: str
@@ -75,23 +76,23 @@ class ConfigEntry(NamedTuple):
 
 
 def describe(kind: Kind, name: str, layers: Layers) -> ConfigEntry:
-    """One setting of a broker, topic, group or client metrics subscription. Raises KeyError for an unknown name."""
+    """Describe one setting of a broker, topic, group or client metrics subscription. Raises KeyError if unknown."""
     if kind == BROKER:
         return _describe_broker(name, layers)
     return _describe_resource(kind, definitions(kind)[name], layers, inherited_values(kind, layers))
 
 
 def describe_all(kind: Kind, layers: Layers, names: Iterable[str] | None = None) -> list[ConfigEntry]:
-    """All settings that Kafka lists, in its order. Non-empty `names` select some of them.
+    """Describe all settings that Kafka lists, or only `names` if that is not empty.
 
-    The order is that of a Java map, because kafka-topics shows the settings of a topic in the order of the response.
-    Internal keys are listed only if they are set. A broker also lists set names that Kafka does not define.
+    The order is that of a Java HashMap, as in Kafka, because kafka-topics prints settings in response order. Internal
+    keys are listed only if they are set. For a broker, names that are set but unknown to Kafka are listed too.
     """
     requested = set(names or ())
     if kind == BROKER:
         listed = {key.name for key in definitions(BROKER).values() if not key.internal}
         listed |= layers.static.keys() | layers.dynamic_default.keys() | layers.dynamic_broker.keys()
-        # Programs copy the list to Kafka, or compare it with Kafka's.
+        # Leave out klamm's own settings, because tools copy this list to Kafka or compare it with Kafka's.
         listed = {name for name in listed if not name.startswith("klamm.")}
         return [_describe_broker(name, layers) for name in _in_order(listed) if not requested or name in requested]
     values = inherited_values(kind, layers)
@@ -107,7 +108,7 @@ _DEFINED_EARLY: Final = (
     "segment.bytes", "flush.messages", "retention.bytes", "max.compaction.lag.ms", "index.interval.bytes",
     "retention.ms",
 )  # fmt: skip
-"""Topic settings that Kafka defines before others with the same slot in its hash map."""
+"""Topic settings that come first in their bucket of Kafka's HashMap, because Kafka defines them earlier."""
 
 
 def _in_order(names: Iterable[str]) -> list[str]:
@@ -116,7 +117,7 @@ def _in_order(names: Iterable[str]) -> list[str]:
 
 
 def describe_default_broker(layers: Layers, names: Iterable[str] | None = None) -> list[ConfigEntry]:
-    """The dynamic settings for all brokers: the broker resource with an empty name."""
+    """Describe the cluster-wide dynamic broker settings, which belong to the broker resource with an empty name."""
     requested = set(names or ())
     entries = []
     for name in sorted(layers.dynamic_default):
@@ -130,10 +131,10 @@ def describe_default_broker(layers: Layers, names: Iterable[str] | None = None) 
 
 
 def created_topic_configs(layers: Layers) -> list[ConfigEntry]:
-    """The settings of a new topic in the response to CreateTopics (KIP-525), sorted by name, without synonyms.
+    """Return a new topic's settings for the CreateTopics response (KIP-525), sorted by name and without synonyms.
 
-    Unlike DescribeConfigs, this looks for all synonyms in a layer before the next one, so log.retention.hours in a file
-    has the source STATIC_BROKER_CONFIG.
+    Unlike DescribeConfigs, this tries all synonyms in one layer before it moves to the next. For example, retention.ms
+    has the source STATIC_BROKER_CONFIG if log.retention.hours is set in the properties file.
     """
     entries = []
     for name, key in sorted(definitions(TOPIC).items()):
@@ -197,10 +198,11 @@ def _broker_chain(name: str, layers: Layers) -> tuple[Synonym, ...]:
 
 
 def _chain(name: str, layers: Layers, hidden: bool) -> tuple[Synonym, ...]:
-    """All values of a broker key and its synonyms, in order of precedence.
+    """Return all values of a broker key and its synonyms, in order of precedence.
 
-    Entries before the first one with the key's own name are dropped. Kafka does this to keep the value for a listener
-    out of the chain of the general one; as a result, a topic's retention.ms from log.retention.hours has no chain.
+    Entries before the first one with the key's own name are dropped. Kafka does this to keep a listener's value out of
+    the general key's synonyms. As a side effect, a topic's retention.ms has no synonyms if it comes from
+    log.retention.hours.
     """
     names = broker_synonyms(name)
     chain = [
@@ -219,7 +221,7 @@ def _chain(name: str, layers: Layers, hidden: bool) -> tuple[Synonym, ...]:
 
 
 def broker_synonyms(name: str) -> tuple[str, ...]:
-    """`name` and the broker keys for the same setting, in order of precedence."""
+    """Return `name` and the other broker keys for the same setting, in order of precedence."""
     for synonyms in _BROKER_SYNONYMS:
         if name in synonyms:
             return synonyms
@@ -242,7 +244,7 @@ def _default_text(key: ConfigKey) -> str | None:
 
 
 def documentation_of(kind: Kind, name: str) -> str | None:
-    """The text for include_documentation, None for a name that Kafka does not define."""
+    """Return a setting's documentation for DescribeConfigs, or None for a name that Kafka does not define."""
     from klamm.server.config.manual.lookup import rows
 
     if kind == BROKER and name not in definitions(BROKER):

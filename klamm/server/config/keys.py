@@ -1,7 +1,7 @@
-"""The definition of a configuration key: type, default, valid values, importance and update mode.
+"""Defines `ConfigKey`: a configuration key's type, default, valid values, importance and update mode.
 
-Plain named tuples, because each start of a broker creates about 400 of them. Names, types and defaults are Kafka's. The
-documentation of the keys is in `docs/`, which is imported when needed.
+Keys are plain named tuples, because startup creates about 400 of them. Names, types and defaults are Kafka's. The keys'
+documentation is in `manual/`, which is imported only when needed.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ PER_BROKER: Final = "per-broker"
 CLUSTER_WIDE: Final = "cluster-wide"
 
 Value = bool | int | float | str | tuple[str, ...]
-"""A parsed value; lists are tuples of strings, classes and passwords strings."""
+"""A parsed value. A LIST is a tuple of strings, and a CLASS or PASSWORD is a string."""
 
 
 class Required:
-    """The type of `REQUIRED`, in place of the default of a key that must be set."""
+    """The type of `REQUIRED`, which marks a key that has no default and must be set."""
 
     def __repr__(self) -> str:
         return "REQUIRED"
@@ -62,21 +62,21 @@ LONG_MAX: Final = 2**63 - 1
 
 
 class Range(NamedTuple):
-    """Numbers from `low` to `high`, both inclusive; None for no limit."""
+    """Accepts numbers from `low` to `high`, inclusive. None means no limit."""
 
     low: float | None
     high: float | None
 
 
 class OneOf(NamedTuple):
-    """One of these strings; for a list, any of them. `ignore_case` is Kafka's CaseInsensitiveValidString."""
+    """Accepts one of `options`, or any of them in a list. `ignore_case` is Kafka's CaseInsensitiveValidString."""
 
     options: tuple[str, ...]
     ignore_case: bool = False
 
 
 class Rule(NamedTuple):
-    """A check in `values.py` by `name`. `expected` is part of the error message."""
+    """Refers to a validator in `values.py` by `name`. `expected` describes valid values in the error message."""
 
     name: str
     expected: str
@@ -112,10 +112,11 @@ SHARE_OFFSET_RESET: Final = Rule(
 
 
 class ConfigKey(NamedTuple):
-    """One row of a table. `default` None: no value unless the key is set.
+    """The definition of one configuration key.
 
-    `non_empty` applies to lists only. `synonyms`: broker keys with the defaults of a topic or group key, in order of
-    precedence. DescribeConfigs shows `internal` keys only if they are set.
+    A `default` of None means that the key has no value unless it is set. `non_empty` applies to lists only. For a topic
+    or group key, `synonyms` names the broker keys that supply its default, in order of precedence. DescribeConfigs
+    shows `internal` keys only if they are set.
     """
 
     name: str

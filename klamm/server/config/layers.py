@@ -1,7 +1,8 @@
-"""The layers of settings on a running node, as plain mappings of names to texts.
+"""Resolves effective values from the layers of settings on a running node.
 
-The precedence is Kafka's: dynamic settings of this broker, dynamic settings of all brokers, static settings, defaults.
-Pure functions: `settings.py` gets the mappings from the metadata.
+Each layer maps names to unparsed strings. The precedence is Kafka's, highest first: this broker's dynamic settings,
+cluster-wide dynamic settings, static settings, defaults. The functions are pure; `settings.py` reads the layers from
+the metadata.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class Layers(NamedTuple):
-    """`resource`: the settings of one topic, group or client metrics subscription."""
+    """The layers of unparsed settings. `resource` holds those of one topic, group or client metrics subscription."""
 
     static: Mapping[str, str] = _NOTHING
     dynamic_default: Mapping[str, str] = _NOTHING
@@ -38,7 +39,7 @@ class Layers(NamedTuple):
     resource: Mapping[str, str] = _NOTHING
 
     def broker_text(self, name: str) -> str | None:
-        """The effective text of a broker key, None if it has the default value."""
+        """Return the effective unparsed value of a broker key, or None if the default applies."""
         for layer in (self.dynamic_broker, self.dynamic_default):
             if name in layer:
                 return layer[name]
@@ -48,7 +49,7 @@ class Layers(NamedTuple):
         return self.static.get(name)
 
     def broker_value(self, name: str) -> Value | None:
-        """The effective value of a broker key, None if it is not set and has no default."""
+        """Return the effective value of a broker key, or None if it is unset and has no default."""
         key = definitions(BROKER)[name]
         text = self.broker_text(name)
         if text is not None:
@@ -62,7 +63,7 @@ class Layers(NamedTuple):
 
 
 def first_with_unit(names: Iterable[str], get: Callable[[str], Value | None]) -> Value | None:
-    """The value of the first synonym that has one, in milliseconds if its name ends in minutes or hours."""
+    """Return the value of the first of `names` that has one, converting minutes and hours to milliseconds."""
     for name in names:
         value = get(name)
         if value is not None:
@@ -71,12 +72,12 @@ def first_with_unit(names: Iterable[str], get: Callable[[str], Value | None]) ->
 
 
 def unit_ms(name: str) -> int:
-    """The factor from the unit of a synonym to milliseconds; 1 for other units."""
+    """Return the milliseconds per unit for a key that ends in `.minutes` or `.hours`, and 1 for any other key."""
     return next((unit for suffix, unit in _UNITS_MS if name.endswith(f".{suffix}")), 1)
 
 
 def inherited_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
-    """The values of topics (or groups) without settings of their own: from broker synonyms, or the defaults."""
+    """Return the values that a topic or group has without overrides: those of its broker synonyms, or the defaults."""
     values: dict[str, Value | None] = {}
     for key in definitions(kind).values():
         value = first_with_unit(key.synonyms, layers.broker_value) if key.synonyms else key.default
@@ -89,7 +90,7 @@ def inherited_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
 
 
 def resource_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
-    """All effective values of a topic or group. Raises ConfigError for an invalid value of its own."""
+    """Return all effective values of a topic or group. Raises ConfigError if one of its overrides is invalid."""
     keys = definitions(kind)
     values = inherited_values(kind, layers)
     values.update({name: parse(keys[name], text) for name, text in layers.resource.items() if name in keys})
@@ -97,15 +98,15 @@ def resource_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
 
 
 def topic_values(layers: Layers) -> dict[str, Value | None]:
-    """All effective values of the topic with the settings `layers.resource`."""
+    """Return all effective values of the topic whose overrides are `layers.resource`."""
     return resource_values(TOPIC, layers)
 
 
 def group_values(layers: Layers) -> dict[str, Value | None]:
-    """All effective values of the group with the settings `layers.resource`.
+    """Return all effective values of the group whose overrides are `layers.resource`.
 
-    Values outside the broker's limits are replaced by the nearest limit, as in Kafka (GroupConfig.evaluate), so that
-    groups continue when an operator narrows the limits.
+    Values outside the broker's limits are clamped, as in Kafka's GroupConfig.evaluate, so that groups keep working when
+    an operator narrows the limits.
     """
     values = resource_values(GROUP, layers)
     for name in layers.resource.keys() & values.keys():
@@ -120,7 +121,7 @@ def group_values(layers: Layers) -> dict[str, Value | None]:
 
 
 def group_bounds(name: str) -> tuple[str | None, str | None]:
-    """The broker keys with the lower and upper limit of a group key; None for no limit."""
+    """Return the broker keys that hold the minimum and maximum of a group key. None means no limit."""
     key = definitions(GROUP).get(name)
     if key is None or not key.synonyms:
         return None, None

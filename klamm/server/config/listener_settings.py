@@ -1,6 +1,6 @@
-"""Looks up the settings of TLS and SASL for a listener, in the forms that Kafka reads for each of them.
+"""Looks up a listener's TLS and SASL settings under the same names as Kafka does.
 
-A setting can have three forms, of which the first one that is set applies: `listener.name.NAME.MECHANISM.KEY`,
+A setting can be written in up to three forms, and the first one that is set wins: `listener.name.NAME.MECHANISM.KEY`,
 `listener.name.NAME.KEY` and `KEY`. NAME and MECHANISM are in lower case.
 """
 
@@ -36,7 +36,9 @@ _OF_TOKENS: Final = ("sasl.oauthbearer.", "sasl.login.connect.", "sasl.login.rea
 
 
 class ListenerSettings(NamedTuple):
-    """The settings of one listener, or of one of its SASL mechanisms. `texts`: all unparsed settings of the node."""
+    """The settings of one listener, or of one of its SASL mechanisms. `texts` holds all of the node's unparsed
+    settings.
+    """
 
     texts: Mapping[str, str]
     listener: str
@@ -44,10 +46,11 @@ class ListenerSettings(NamedTuple):
     mechanism: str = ""
 
     def of(self, mechanism: str) -> ListenerSettings:
+        """Return the settings of one SASL mechanism on this listener."""
         return self._replace(mechanism=mechanism)
 
     def forms(self, key: str) -> tuple[str, ...]:
-        """The names under which Kafka reads `key`, in the order of precedence."""
+        """Return the names under which Kafka reads `key`, in order of precedence."""
         prefix = f"{_PREFIX}{self.listener.lower()}."
         of_listener, of_mechanism = f"{prefix}{key}", f"{prefix}{self.mechanism.lower()}.{key}"
         if key.startswith(_OF_NODE):
@@ -61,17 +64,17 @@ class ListenerSettings(NamedTuple):
         return of_listener, key
 
     def name(self, key: str) -> str:
-        """The name under which `key` is set, else its shortest form."""
+        """Return the name under which `key` is set, or its shortest form if it is not set."""
         forms = self.forms(key)
         if key == SERVER_HANDLER and self.mechanism == OAUTHBEARER:
-            # Kafka ignores these forms, and then accepts unsecured tokens from anyone.
+            # Also accept the forms that Kafka ignores. Ignoring them would accept unsecured tokens from anyone.
             candidates = (*forms, f"{_PREFIX}{self.listener.lower()}.{key}", key)
         else:
             candidates = forms
         return next((name for name in candidates if name in self.texts), forms[-1] if forms else "")
 
     def get(self, key: str) -> Any:
-        """The parsed value, or the default. Raises ConfigError."""
+        """Return the parsed value of `key`, or its default. Raises ConfigError."""
         name, definition = self.name(key), definitions(BROKER)[key]
         if name not in self.texts:
             return definition.default
@@ -81,13 +84,16 @@ class ListenerSettings(NamedTuple):
             raise ConfigError(name, error.value, error.expected, sent=error.sent) from None
 
     def with_mechanisms(self) -> list[ListenerSettings]:
-        """These settings, and those of each enabled mechanism."""
+        """Return these settings, followed by the settings of each enabled SASL mechanism."""
         enabled = self.get("sasl.enabled.mechanisms") if self.protocol.startswith("SASL_") else ()
         return [self, *map(self.of, enabled)]
 
 
 def prefixed_key(name: str) -> ConfigKey | None:
-    """The key of a broker setting in any form. `broker_key` only knows the forms that DescribeConfigs knows."""
+    """Return the definition of a broker setting with any listener or mechanism prefix, or None if it is unknown.
+
+    `broker_key` accepts only the prefixes that DescribeConfigs recognizes.
+    """
     key = broker_key(name)
     if key is None and name.startswith(_PREFIX):
         key = definitions(BROKER).get(name.split(".", 4)[-1])
@@ -95,13 +101,13 @@ def prefixed_key(name: str) -> ConfigKey | None:
 
 
 def security_key(name: str) -> str | None:
-    """The key of a setting of TLS or SASL in any form, None for other settings."""
+    """Return the unprefixed name of a TLS or SASL setting, or None for any other setting."""
     key = prefixed_key(name)
     return key.name if key is not None and key.name.startswith(_SECURITY) else None
 
 
 def ignored_forms(config: BrokerConfig) -> Iterator[str]:
-    """A warning for each setting of TLS or SASL in a form that Kafka does not read."""
+    """Yield a warning for each TLS or SASL setting that is written in a form that Kafka does not read."""
     given = {name: key for name in config.static if (key := security_key(name)) is not None}
     if not given:
         return

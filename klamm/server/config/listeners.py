@@ -28,11 +28,11 @@ PLAINTEXT: Final = "PLAINTEXT"
 SECURITY_PROTOCOLS: Final[dict[str, int]] = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 """Kafka's security protocols and their numbers on the wire."""
 PROTECTED: Final = SECURITY_PROTOCOLS.keys() - {PLAINTEXT}
-"""Those with TLS or SASL."""
+"""The security protocols that use TLS or SASL."""
 
 
 class Endpoint(NamedTuple):
-    """`host` "": all interfaces for a bound address, the name of this machine for an advertised one."""
+    """A listener's address. An empty `host` means all interfaces if bound, and this machine's name if advertised."""
 
     name: str
     host: str
@@ -45,11 +45,11 @@ class Endpoint(NamedTuple):
 
 
 class Listeners(NamedTuple):
-    """The listeners of a node by role.
+    """The listeners of a node, by role.
 
-    `broker` and `controller` are bound, the others advertised. `inter_broker`: the listener for requests between
-    brokers; `inter_broker_is_named`: whether it comes from inter.broker.listener.name. `security_protocols`: the
-    protocols by listener name. `with_entry`: the names in advertised.listeners.
+    `broker` and `controller` are the bound addresses. `inter_broker` names the listener for requests between brokers,
+    and `inter_broker_is_named` says whether inter.broker.listener.name selected it. `security_protocols` maps listener
+    names to protocols. `with_entry` holds the names that appear in advertised.listeners.
     """
 
     broker: tuple[Endpoint, ...]
@@ -63,7 +63,7 @@ class Listeners(NamedTuple):
     with_entry: frozenset[str] = frozenset()
 
     def is_open_to_all(self, bound: Endpoint) -> bool:
-        """Whether a listener is on all interfaces, and no setting has an address for its clients."""
+        """Return whether a listener is bound to all interfaces and no setting gives an address to advertise for it."""
         has_voter_address = any(e.name == bound.name and e.host not in ANY_HOST for e in self.advertised_controller)
         return bound.host in ANY_HOST and bound.name not in self.with_entry and not has_voter_address
 
@@ -82,7 +82,7 @@ class Settings(Protocol):
 
 
 def resolve_listeners(settings: Settings) -> Listeners:
-    """The listeners of a node. Raises ConfigError for invalid or contradictory settings."""
+    """Parse the listeners of a node. Raises ConfigError for invalid or contradictory settings."""
     names = tuple(name.upper() for name in settings.strings(CONTROLLER_NAMES))
     protocols = _security_protocols(settings, names)
     listening = parse_listeners(LISTENERS, settings.strings(LISTENERS), protocols)
@@ -129,14 +129,14 @@ def parse_listeners(key: str, entries: Sequence[str], protocols: Mapping[str, st
 
 
 def _not_created(entries: Sequence[str], reason: str) -> str:
-    """Kafka's message for invalid listeners."""
+    """Return Kafka's error message for invalid listeners."""
     return f"Error creating broker listeners from '[{', '.join(entries)}]': {reason}"
 
 
 def _security_protocols(settings: Settings, controller_names: Sequence[str]) -> dict[str, str]:
     text = str(settings.get(PROTOCOL_MAP) or "")
     protocols: dict[str, str] = {}
-    # Kafka allows commas at the end. `single_node` appends an entry after them.
+    # Skip empty entries: Kafka allows trailing commas, and `single_node` may append an entry after them.
     for pair in filter(None, split_list(text)):
         name, colon, protocol = (part.strip() for part in pair.rpartition(":"))
         if not colon or not name or protocol.upper() not in SECURITY_PROTOCOLS:
@@ -166,10 +166,10 @@ def _inter_broker(settings: Settings, protocols: Mapping[str, str]) -> str:
 def _advertised_controllers(
     settings: Settings, names: Sequence[str], listening: Sequence[Endpoint], advertised: Sequence[Endpoint]
 ) -> tuple[Endpoint, ...]:
-    """The advertised address of each controller listener; the bound one if it is not in advertised.listeners.
+    """Return the advertised address of each controller listener. It defaults to the bound address.
 
-    If the first listener is on all interfaces, the address of this node in controller.quorum.voters is advertised.
-    KIP-853 keeps this for clusters with a fixed set of voters.
+    If the first listener is bound to all interfaces, it defaults to this node's address in controller.quorum.voters
+    instead. KIP-853 keeps this rule for static quorums.
     """
     voters = parse_voters(settings.strings("controller.quorum.voters")) or {}
     node_id = settings.get("node.id")
@@ -191,7 +191,7 @@ def _advertised_controllers(
 
 
 def _check_ports(endpoints: Sequence[Endpoint]) -> None:
-    """Two listeners can only share a port if one is IPv4 and the other IPv6 (KIP-797). Port 0 means any free port."""
+    """Reject listeners that share a port, unless one is IPv4 and the other IPv6 (KIP-797). Port 0 is exempt."""
     ports: dict[int, list[Endpoint]] = {}
     for endpoint in endpoints:
         if endpoint.port:
@@ -206,7 +206,7 @@ def _check_ports(endpoints: Sequence[Endpoint]) -> None:
 
 
 def _ip_version(host: str) -> int:
-    """4 or 6 for an address, 0 for a host name."""
+    """Return 4 or 6 for an IP address, and 0 for a host name."""
     import ipaddress
 
     try:
@@ -216,7 +216,7 @@ def _ip_version(host: str) -> int:
 
 
 def check_listeners(listeners: Listeners, roles: Iterable[str]) -> None:
-    """Kafka's checks of the listeners for a node with these roles. Raises ConfigError."""
+    """Run Kafka's listener checks for a node with these roles. Raises ConfigError."""
     bound = {endpoint.name for endpoint in listeners.broker + listeners.controller}
     controllers = ",".join(listeners.controller_names)
     if "controller" in roles:

@@ -22,7 +22,7 @@ _NAMES: Final = {number: name for name, number in reversed(LEVELS.items())}
 
 
 def loggers() -> dict[str, str]:
-    """All loggers of klamm with their effective levels; `root` is the logger `klamm`."""
+    """Return the effective level of each of klamm's loggers. The logger `klamm` is reported as `root`."""
     levels = {ROOT: _level(logging.getLogger(_PACKAGE))}
     for name, logger in sorted(logging.Logger.manager.loggerDict.items()):
         if isinstance(logger, logging.Logger) and name.startswith(f"{_PACKAGE}."):
@@ -36,6 +36,6 @@ def _level(logger: logging.Logger) -> str:
 
 
 def set_level(name: str, level: str | None) -> None:
-    """Set the level of a logger; None: inherit it from the parent."""
+    """Set the level of a logger. With None, it inherits its parent's level."""
     logger = logging.getLogger(_PACKAGE if name == ROOT else name)
     logger.setLevel(logging.NOTSET if level is None else LEVELS[level])

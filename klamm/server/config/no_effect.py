@@ -1,6 +1,7 @@
-"""Warnings about settings without effect: one line for each reason, at the start and after a change.
+"""Warns about settings that have no effect in klamm, at startup and after a change. Each reason gets one line.
 
-Default values cause no warning. The rows of `manual/` are only imported when there is something to look up.
+A setting with its default value causes no warning. The tables in `manual/`, which record each setting's effect, are
+imported only when there is something to look up.
 """
 
 from __future__ import annotations
@@ -45,11 +46,14 @@ OFTEN_SET: Final = frozenset(
         "transaction.state.log.replication.factor",
     }
 )
-"""Effective settings of most nodes, including those in Kafka's own files. A start without others imports no tables."""
+"""Common settings that are known to have an effect, including those in Kafka's sample files.
+
+A node that sets only these does not need to import `manual/` at startup.
+"""
 
 
 def warnings(settings: Mapping[str, str]) -> Iterator[str]:
-    """A sentence for each reason why `settings` of a node have no effect."""
+    """Yield one warning for each reason why some of a node's `settings` have no effect."""
     names = sorted(settings.keys() - OFTEN_SET)
     candidates = [name for name in names if not _is_default(BROKER, name, settings[name])]
     if candidates:
@@ -57,7 +61,7 @@ def warnings(settings: Mapping[str, str]) -> Iterator[str]:
 
 
 def _without_effect(kind: Kind, names: Iterable[str]) -> Iterator[str]:
-    """A sentence for each reason why settings with values other than the default have no effect."""
+    """Yield warnings for the settings in `names` that have no effect, grouped by reason."""
     from klamm.server.config.manual.lookup import row_of
     from klamm.server.config.manual.row import EFFECTIVE
 
@@ -114,9 +118,9 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
 
 
 def refuse_protection(static: Mapping[str, str], changes: Mapping[str, str | None]) -> None:
-    """Raise INVALID_CONFIG if a change of broker settings requires protection that is not available.
+    """Raise INVALID_CONFIG if a change of broker settings asks for a security feature that klamm does not support.
 
-    `static`: the other settings of the node.
+    `static` holds the node's other settings.
     """
     texts = {name: text for name, text in changes.items() if text is not None}
     for name, value, reason in refusals({**static, **texts}):

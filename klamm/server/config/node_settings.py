@@ -24,22 +24,23 @@ if TYPE_CHECKING:
 
 
 def is_standalone(config: BrokerConfig) -> bool:
-    """Whether this node forms a quorum of its own when its directories are not formatted yet.
+    """Return whether this node forms a single-voter quorum when its directories are not formatted yet.
 
-    It does not if the configuration lists voters or other bootstrap servers.
+    It does not if the configuration lists voters, or other nodes as bootstrap servers.
     """
     if "controller" not in config.roles or config.quorum_voters:
         return False
     # Port 0 means this node, see sources/profiles.py.
     own = {0, *(endpoint.port for endpoint in config.listeners.controller)}
     servers = [server for server in config.quorum_bootstrap_servers if server.port]
-    # Controllers on several hosts usually have the same port. A single host may be this one under any of its names.
+    # Controllers on different hosts usually share a port, so check the hosts too. If only one host is listed, assume
+    # that it is a name for this machine.
     hosts = {server.host for server in servers} - LOOPBACK
     return len(hosts) <= 1 and all(server.port in own for server in servers)
 
 
 def has_other_machines(config: BrokerConfig) -> bool:
-    """Whether the settings name a controller that is not on this machine."""
+    """Return whether the settings name another controller by a non-loopback address."""
     hosts = {address.host for voter_id, address in config.quorum_voters.items() if voter_id != config.node_id}
     if not is_standalone(config):
         hosts |= {server.host for server in config.quorum_bootstrap_servers if server.port}
@@ -47,7 +48,7 @@ def has_other_machines(config: BrokerConfig) -> bool:
 
 
 def names_a_machine(config: BrokerConfig) -> bool:
-    """Return whether the settings name any controller, also this one, by an address that other machines could use."""
+    """Return whether the settings name any controller, including this one, by a non-loopback address."""
     servers = [*config.quorum_voters.values(), *(server for server in config.quorum_bootstrap_servers if server.port)]
     return not {server.host for server in servers} <= LOOPBACK
 
@@ -75,14 +76,14 @@ def controller_endpoints(
 
 
 def cordoned_paths(settings: Settings, image: MetadataImage, log_dirs: Iterable[str]) -> frozenset[str]:
-    """The effective value of `cordoned.log.dirs`. `*` means all `log_dirs`."""
+    """Return the effective value of `cordoned.log.dirs`, with `*` expanded to all `log_dirs`."""
     value = settings.broker(image, "cordoned.log.dirs")
     assert isinstance(value, tuple)
     return frozenset(log_dirs if value == ("*",) else value)
 
 
 def metadata_settings(config: BrokerConfig) -> MetadataSettings:
-    """The settings of `MetadataNode`."""
+    """Return the settings for `MetadataNode`."""
     listener_name = config.listeners.controller_names[0] if config.listeners.controller_names else "CONTROLLER"
     is_controller = "controller" in config.roles
     secret_key = config.get("delegation.token.secret.key")
@@ -108,7 +109,8 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
             election_timeout_ms=config.int("controller.quorum.election.timeout.ms"),
             election_backoff_max_ms=config.int("controller.quorum.election.backoff.max.ms"),
             fetch_timeout_ms=config.int("controller.quorum.fetch.timeout.ms"),
-            # As with Kafka's defaults. A follower whose fetch waits for the whole timeout takes its leader for dead.
+            # A quarter of the fetch timeout, as with Kafka's defaults. If a fetch waited for the whole timeout, the
+            # follower would consider its leader dead.
             fetch_max_wait_ms=min(500, max(config.int("controller.quorum.fetch.timeout.ms") // 4, 1)),
             request_timeout_ms=config.int("controller.quorum.request.timeout.ms"),
             retry_backoff_ms=config.int("controller.quorum.retry.backoff.ms"),

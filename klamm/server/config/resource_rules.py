@@ -41,9 +41,9 @@ CLIENT_SELECTORS: Final = frozenset(
 
 
 def check_topic(layers: Layers, existing: Mapping[str, str]) -> dict[str, Value | None]:
-    """Check the settings of a topic, `layers.resource`; `existing` are the previous ones.
+    """Validate a topic's new settings, `layers.resource`, and return its effective values.
 
-    Returns the effective values. Raises INVALID_CONFIG for unknown names, invalid values and contradictions.
+    `existing` holds the previous settings. Raises INVALID_CONFIG for unknown names, invalid values and contradictions.
     """
     for name in in_hash_order(layers.resource):
         if name not in definitions(TOPIC):
@@ -90,9 +90,9 @@ def _check_tiered(values: Mapping[str, Value | None], system_enabled: bool) -> N
 
 
 def check_tiered_retention(values: Mapping[str, Value | None], prefix: str = "") -> None:
-    """Raises ConfigError if the local retention of a topic exceeds its total retention.
+    """Raise ConfigError if the local retention of a topic exceeds its total retention.
 
-    `prefix`: "log." for the names of the broker's defaults.
+    Pass "log." as `prefix` to report the names of the broker-level defaults.
     """
     for unit in ("bytes", "ms"):
         local, total = _integer(values, f"local.retention.{unit}"), _integer(values, f"retention.{unit}")
@@ -106,7 +106,7 @@ def check_tiered_retention(values: Mapping[str, Value | None], prefix: str = "")
 
 
 def check_copy_lag(values: Mapping[str, Value | None], prefix: str = "") -> None:
-    """Raises ConfigError if segments would be deleted before they are copied to remote storage."""
+    """Raise ConfigError if segments would be deleted before they are copied to remote storage."""
     for unit in ("bytes", "ms"):
         local, lag = _integer(values, f"local.retention.{unit}"), _integer(values, f"remote.copy.lag.{unit}")
         if local == -2:
@@ -161,9 +161,10 @@ def _check_bounds(layers: Layers, name: str, value: int) -> None:
 
 
 def check_client_metrics(name: str, settings: Mapping[str, str]) -> None:
-    """Check a client metrics subscription (KIP-714).
+    """Validate a client metrics subscription (KIP-714).
 
-    Raises INVALID_REQUEST for an empty name, an unknown setting or an interval out of range, else INVALID_CONFIG.
+    Raises INVALID_REQUEST for an empty name, an unknown setting or an interval out of range, and INVALID_CONFIG for
+    other invalid values.
     """
     if not name:
         raise KafkaError(errors.INVALID_REQUEST, "Subscription name can't be empty")

@@ -1,4 +1,4 @@
-"""A setting of a node with its source."""
+"""Types for a node's setting and for where its value came from."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ DYNAMIC: Final = "dynamic"
 
 
 class Origin(NamedTuple):
-    """`layer` is one of the constants above, `place` the line, variable or profile in it."""
+    """Where a value came from.
+
+    `layer` is one of the constants above, and `place` names the line, variable or profile.
+    """
 
     layer: str
     place: str
 
 
 class Setting(NamedTuple):
-    """`value` is None for names that Kafka does not define; only their text is kept."""
+    """A setting with its unparsed `text` and parsed `value`. `value` is None for names that Kafka does not define."""
 
     name: str
     text: str

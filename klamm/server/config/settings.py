@@ -1,4 +1,4 @@
-"""The effective settings: the static configuration of a node with the dynamic settings of a metadata image."""
+"""Computes effective settings from a node's static configuration and the dynamic settings in a metadata image."""
 
 from __future__ import annotations
 
@@ -15,18 +15,20 @@ if TYPE_CHECKING:
 
 
 class Settings:
-    """Effective settings of one broker."""
+    """Looks up the effective broker, topic and group settings on one node."""
 
     def __init__(self, config: BrokerConfig, node_id: int) -> None:
         self._config = config
         self._node = str(node_id)
         self._last_topic: tuple[Layers, dict[str, Value | None]] | None = None
-        """The last result of `topic`: the partitions of a topic ask in a row, and most topics have the same layers."""
+        """The cached last result of `topic`. A topic's partitions are looked up in a row, and most topics have equal
+        settings.
+        """
         self.always_compacted: set[str] = set()
         """Topics that hold the state of a service of this node: retention must not delete their records."""
 
     def layers(self, image: MetadataImage, resource_type: int, name: str, broker: str | None = None) -> Layers:
-        """The settings above the defaults for one resource. `broker`: the id of a broker other than this one."""
+        """Return the layers of settings for one resource. Pass `broker` to use another broker's dynamic settings."""
         resource: Mapping[str, str] = {} if resource_type == BROKER_RESOURCE else image.config(resource_type, name)
         return self._config.layers(
             resource,
@@ -35,16 +37,16 @@ class Settings:
         )
 
     def texts(self, image: MetadataImage) -> Mapping[str, str]:
-        """The unparsed settings of this node, with the dynamic ones."""
+        """Return this node's unparsed settings, including the dynamic ones."""
         layers = self.layers(image, BROKER_RESOURCE, "")
         return {**layers.static, **layers.dynamic_default, **layers.dynamic_broker}
 
     def broker(self, image: MetadataImage, name: str) -> Value | None:
-        """The effective value of a broker setting."""
+        """Return the effective value of a broker setting."""
         return self.layers(image, BROKER_RESOURCE, self._node).broker_value(name)
 
     def topic(self, image: MetadataImage, topic: str) -> dict[str, Value | None]:
-        """All effective settings of a topic. Do not change the result."""
+        """Return all effective settings of a topic. The result is cached, so do not modify it."""
         layers = self.layers(image, TOPIC_RESOURCE, topic)
         last = self._last_topic
         if last is None or last[0] != layers:
@@ -52,7 +54,7 @@ class Settings:
         return last[1]
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        """The settings for the logs of a topic."""
+        """Return the log configuration for a topic's partitions."""
         values = self.topic(image, topic)
         return LogConfig({**values, "cleanup.policy": "compact"} if topic in self.always_compacted else values)
 
@@ -62,10 +64,11 @@ class Settings:
         return value
 
     def group(self, image: MetadataImage, group_id: str) -> dict[str, Value | None]:
-        """All effective settings of a group. With `klamm.lenient`, intervals that no user has set are short.
+        """Return all effective settings of a group.
 
-        `PROTOCOL.min.heartbeat.interval.ms` is added then: the shortest interval that the coordinator may choose.
-        `PROTOCOL.max.assignment.interval.ms` is the longest one between assignments.
+        With `klamm.lenient`, the coordinator may shorten intervals that the user has not set. The result then has extra
+        keys: `PROTOCOL.min.heartbeat.interval.ms` is the shortest heartbeat interval that it may choose, and
+        `PROTOCOL.max.assignment.interval.ms` is the longest time between assignments.
         """
         layers = self.layers(image, GROUP_RESOURCE, group_id)
         values = group_values(layers)

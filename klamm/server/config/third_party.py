@@ -1,7 +1,7 @@
-"""Names that Kafka does not define, but which are common in real configurations.
+"""Setting names that Kafka does not define but that are common in real configurations.
 
-They cause a warning, except for parameters of config providers, which `klamm start` has already used. All other unknown
-names are refused (docs/internals/decisions/0002-unknown-settings.md).
+They are accepted with a warning. Config provider parameters cause no warning, because `klamm start` has already used
+them. All other unknown names are rejected (docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ REMOVED_PREFIXES: Final = ("zookeeper.",)
 
 
 def warning_for(name: str) -> str | None:
-    """Why the setting has no effect; "" for no warning, None if the name must be refused."""
+    """Return the warning for an unknown setting. "" means accept it silently, and None means reject it."""
     if name.startswith("config.providers."):
         return ""
     if name in PLUGIN_KEYS:

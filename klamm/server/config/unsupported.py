@@ -1,6 +1,6 @@
-"""Refuses settings that ask for protection which klamm does not have, such as Java classes.
+"""Rejects security settings that klamm cannot honor, such as those that name custom Java classes.
 
-A node with such a setting does not start.
+Ignoring such a setting would weaken security, so the node refuses to start.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _HANDLERS: Final[Mapping[str, tuple[str, ...]]] = {
     "GSSAPI": (f"{_PACKAGE}.authenticator.SaslServerCallbackHandler",),
     OAUTHBEARER: (*SIGNED_TOKENS, _UNSECURED_TOKENS),
 }
-"""Kafka's own classes that check credentials, by mechanism."""
+"""Kafka's built-in callback handlers for checking credentials, by SASL mechanism."""
 _VALIDATORS: Final = (f"{_PACKAGE}.oauthbearer.DefaultJwtValidator", f"{_PACKAGE}.oauthbearer.BrokerJwtValidator")
 _TRUST_MANAGERS: Final = ("PKIX", "SunPKIX", "X509", "X.509", "SunX509", "IbmPKIX", "IbmX509")
 _POLICIES: Final[Mapping[str, str]] = {
@@ -40,7 +40,7 @@ _NO_CLASSES: Final = "Java classes are not available, and"
 
 
 class UnsupportedSettingError(ConfigError):
-    """A setting that requires a feature which is not available."""
+    """Raised for a setting that needs a feature that klamm does not have."""
 
     def __init__(self, name: str, value: str, reason: str, origin: str = "") -> None:
         super().__init__(name, value, reason, origin)
@@ -55,20 +55,20 @@ class Refusal(NamedTuple):
 
 
 def refuse_unserved(settings: Mapping[str, Setting]) -> None:
-    """Raise UnservedError for the first setting that requires protection which is not available."""
+    """Raise UnsupportedSettingError for the first security setting that klamm cannot honor."""
     texts = {name: setting.text for name, setting in settings.items()}
     for name, value, reason in refusals(texts):
         raise UnsupportedSettingError(name, value, reason, settings[name].origin.place)
 
 
 def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:
-    """The settings of a node that must be refused. `texts`: the unparsed values."""
+    """Yield each of a node's unparsed settings that must be rejected, with the reason."""
     authorizer = texts.get(CLASS_NAME, "").strip()
     for name, result in _POLICIES.items():
         if value := texts.get(name, "").strip():
             yield Refusal(name, value, f"{_NO_CLASSES} {result}")
     for listener in _listeners(texts):
-        # The classes of a listener change nothing for clients without names and without TLS.
+        # On a plaintext listener without an authorizer, these classes would make no difference.
         if authorizer or listener.protocol in PROTECTED:
             for name, available, result in _classes(listener):
                 value = texts.get(name, "").strip()
@@ -78,13 +78,13 @@ def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:
         yield Refusal(CLASS_NAME, authorizer, f"the only available authorizer is {STANDARD_AUTHORIZER}")
     for provider in _entries(texts.get("config.providers", "")):
         for name, value in texts.items():
-            # Only the reference: the rest of the value may be secret.
+            # Report only the reference, because the rest of the value may be secret.
             for reference in re.findall(rf"\$\{{{re.escape(provider)}:[^}}]*\}}", value):
                 yield Refusal(name, reference, "values of config providers are only available to `klamm start`")
 
 
 def _classes(listener: ListenerSettings) -> Iterator[tuple[str, tuple[str, ...], str]]:
-    """For each setting of a class: its name, the values that klamm implements, and the result of leaving it out."""
+    """Yield (setting name, supported values, consequence of ignoring it) for each setting that names a Java class."""
     principals = (f"{_PACKAGE}.authenticator.DefaultKafkaPrincipalBuilder",)
     yield listener.name("principal.builder.class"), principals, "clients would have other names"
     if listener.protocol.endswith("SSL"):
@@ -100,7 +100,7 @@ def _classes(listener: ListenerSettings) -> Iterator[tuple[str, tuple[str, ...],
 
 
 def _listeners(texts: Mapping[str, str]) -> list[ListenerSettings]:
-    """From the unparsed settings, which need not be complete or valid."""
+    """Return the node's listeners from its unparsed settings, which may be incomplete or invalid."""
     protocols = {}
     for pair in _entries(texts.get("listener.security.protocol.map", "")):
         name, _, protocol = pair.rpartition(":")

@@ -34,7 +34,7 @@ from klamm.server.config.keys import (
 
 HIDDEN: Final = "[hidden]"
 REQUIREMENT: Final = "requirement failed: "
-"""The start of Kafka's messages about settings of a node that contradict each other."""
+"""The prefix of Kafka's error messages about contradictory node settings."""
 
 BITS: Final[dict[str, int]] = {SHORT: 16, INT: 32, LONG: 64}
 
@@ -42,7 +42,7 @@ BITS: Final[dict[str, int]] = {SHORT: 16, INT: 32, LONG: 64}
 _TRIM: Final = "".join(map(chr, range(0x21)))
 _COMMA: Final = re.compile(r"[ \t\n\x0b\f\r]*,[ \t\n\x0b\f\r]*")
 
-# Not compiled here, as a start seldom needs them: `re` compiles and caches patterns at first use.
+# These are not precompiled, because startup seldom needs them. `re` compiles and caches them on first use.
 _INTEGER: Final = r"[+-]?[0-9]+"
 _FLOAT: Final = r"([+-]?(?:NaN|Infinity|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?))[fFdD]?"
 _CLASS: Final = r"[A-Za-z_$][\w$]*(\.[A-Za-z_$][\w$]*)*"
@@ -53,9 +53,10 @@ _DURATION: Final = (
 
 
 class ConfigError(ValueError):
-    """An invalid setting. `value`: None if it is missing or secret. `origin`: where it was set, if known.
+    """Raised for an invalid setting.
 
-    `sent`: Kafka's message for this error, if it has one.
+    `value` is None if it is missing or secret. `origin` says where it was set, if known. `sent` is Kafka's message for
+    the same error, if there is one.
     """
 
     def __init__(self, name: str, value: object, expected: str, origin: str = "", *, sent: str = "") -> None:
@@ -70,17 +71,17 @@ class ConfigError(ValueError):
 
     @property
     def sent(self) -> str:
-        """The message for a response."""
+        """The error message to send to clients: Kafka's own if it is known."""
         return self._sent or str(self)
 
 
 def invalid_value(name: str, value: object, reason: str) -> str:
-    """The message of Kafka's ConfigException."""
+    """Return an error message in the format of Kafka's ConfigException."""
     return f"Invalid value {value} for configuration {name}: {reason}"
 
 
 class Paths(str):
-    """The text of a list that is not split again: a path may contain commas, and begin or end with spaces."""
+    """A comma-separated list that remembers its entries, because a path may contain commas or surrounding spaces."""
 
     entries: tuple[str, ...]
 
@@ -92,7 +93,7 @@ class Paths(str):
 
 
 def split_list(text: str) -> tuple[str, ...]:
-    """The entries of a list, without the spaces around them."""
+    """Split a comma-separated list, and strip the spaces around each entry."""
     if isinstance(text, Paths):
         return text.entries
     text = text.strip(_TRIM)
@@ -111,7 +112,7 @@ def parse(key: ConfigKey, text: str) -> Value:
 
 
 def render(value: Value | None, type_: str) -> str | None:
-    """The text of a value in DescribeConfigs. Passwords are hidden."""
+    """Format a value for DescribeConfigs. Passwords are hidden."""
     if value is None:
         return None
     if type_ == PASSWORD:
@@ -126,7 +127,7 @@ def render(value: Value | None, type_: str) -> str | None:
 
 
 def expected(key: ConfigKey) -> str:
-    """A description of valid values of `key`, for error messages."""
+    """Describe the valid values of `key`, for error messages."""
     valid = key.valid
     if isinstance(valid, Rule) and key.type != LIST:
         return valid.expected
@@ -162,7 +163,7 @@ def _bounds(valid: object) -> str:
 
 
 def _convert(key: ConfigKey, text: str) -> Value | None:
-    """Convert `text` to the key's type. None if it is not valid."""
+    """Convert `text` to the key's type. Return None if that is not possible."""
     if key.type in BITS:
         return _integer(text, BITS[key.type])
     if key.type == BOOLEAN:
@@ -193,7 +194,7 @@ def _wrong_type(key: ConfigKey, text: str) -> str:
 
 
 def _fault(key: ConfigKey, value: Value) -> str:
-    """Kafka's message for a value that `key` does not allow; empty for a valid one."""
+    """Return Kafka's error message if `key` does not allow `value`, or "" if it does."""
     if isinstance(value, tuple) and not isinstance(key.valid, Rule):
         return _fault_of_list(key, value)
     reason = _reason(key, value)
@@ -204,7 +205,7 @@ def _fault(key: ConfigKey, value: Value) -> str:
 
 
 def _fault_of_list(key: ConfigKey, entries: tuple[str, ...]) -> str:
-    """Kafka's ValidList."""
+    """Validate a list as Kafka's ValidList does. Return the error message, or ""."""
     if key.non_empty and not entries:
         options = f"[{', '.join(key.valid.options)}]" if isinstance(key.valid, OneOf) else "any non-empty value"
         return f"Configuration '{key.name}' must not be empty. Valid values include: {options}"
@@ -220,7 +221,7 @@ def _reason(key: ConfigKey, value: Value) -> str:
     valid = key.valid
     if isinstance(valid, Range):
         assert isinstance(value, int | float)
-        # In this form, NaN is outside every range.
+        # The comparisons are negated so that NaN is outside every range.
         if valid.low is not None and not value >= valid.low:
             return f"Value must be at least {valid.low}"
         if valid.high is not None and not value <= valid.high:
@@ -262,7 +263,7 @@ def _is_share_offset_reset(value: Value) -> bool:
 
 
 def _is_duration(text: str) -> bool:
-    """Whether `text` is a non-negative java.time.Duration."""
+    """Return whether `text` is a non-negative java.time.Duration."""
     match = re.fullmatch(_DURATION, text, re.IGNORECASE)
     if match is None:
         return False
@@ -287,7 +288,7 @@ _RULES: Final[dict[str, tuple[Callable[[Value], bool], str]]] = {
         "format 'by_duration:<PnDTnHnMn.nS>'.",
     ),
 }
-"""The check of each rule, and Kafka's reason; none for settings that no request can change."""
+"""Each rule's validator and Kafka's error message. The message is empty for settings that requests cannot change."""
 
 
 def _java_double(value: float) -> str:

@@ -1,4 +1,4 @@
-"""`klamm.api.versions`: a broker that offers its clients only the API versions of an earlier release, or fewer."""
+"""Parses `klamm.api.versions`, which limits clients to the API versions of an older Kafka release or to given ones."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ NOT_SERVED: Final = -1
 
 
 def version_limits(entries: Iterable[str]) -> dict[int, int]:
-    """API key -> its highest version, for entries such as `2.8`, `Fetch=11` and `ShareFetch=none`.
+    """Return the highest allowed version by API key, for entries such as `2.8`, `Fetch=11` and `ShareFetch=none`.
 
-    The lowest limit of an API counts. Raises ConfigError.
+    If several entries limit an API, the lowest limit wins. Raises ConfigError.
     """
     limits = {key: api.high for key, api in apis.APIS.items()}
     for entry in entries:

@@ -1,4 +1,4 @@
-"""Fetch requests of consumers and followers wait for records and keep sessions here.
+"""Support for Fetch requests of consumers and followers: fetch sessions, and waiting for records.
 
-Begin with the handler, `handlers/fetch.py`, and then `waiting_fetch.py`.
+Begin with the handler, `handlers/fetch.py`, and then read `waiting_fetch.py`.
 """

@@ -1,4 +1,4 @@
-"""Parts of the responses to fetches of consumers and followers."""
+"""Builds Fetch responses for consumers and followers."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ _WRONG_BROKER: Final = frozenset({errors.NOT_LEADER_OR_FOLLOWER, errors.FENCED_L
 
 
 def missing(index: int, code: int) -> Data:
-    """A partition that does not exist. Unlike an unreadable one it has an (empty) list of aborted transactions."""
+    """Return the entry for a partition that does not exist. Its aborted transactions are empty, not null."""
     return Data(partition_index=index, error_code=code, high_watermark=-1, aborted_transactions=[], records=b"")
 
 
 def unreadable(index: int, code: int) -> Data:
-    """A partition that exists but cannot be read as requested."""
+    """Return the entry for a partition that exists but cannot be read as requested."""
     return Data(partition_index=index, error_code=code, high_watermark=-1, aborted_transactions=None, records=b"")
 
 
 def diverging_epoch(log: PartitionLog, want: CachedPartition) -> Data.EpochEndOffset | None:
-    """Where the log diverges from that of a client that sent its last epoch, if it does (KIP-595).
+    """Return where the client's log diverges from this one, given its last fetched epoch, or None (KIP-595).
 
     Raises KafkaError (OFFSET_OUT_OF_RANGE).
     """
@@ -57,10 +57,10 @@ def fetch_response(
     image: MetadataImage | None,
     client: RequestContext | None = None,
 ) -> FetchResponse:
-    """The response. The `want` of each result keeps the offsets that it contains.
+    """Build a Fetch response, and record the offsets that it reports in each `CachedPartition`.
 
-    It names the current leaders of partitions that this broker does not lead. `client` gets their addresses; None for
-    followers, which get none.
+    For partitions that this broker does not lead, the response names the current leader. It includes the leaders'
+    addresses if `client` is given, which it is not for followers.
     """
     topics: list[Topic] = []
     name: str | bytes | None = None

@@ -1,7 +1,7 @@
-"""Fetch sessions (KIP-227): the broker remembers what a client fetches; requests and responses contain only changes.
+"""Fetch sessions (KIP-227): the broker remembers what a client fetches, so requests and responses carry only changes.
 
-A session contains its partitions in the order in which they are read; those that had data go to the end, so that none
-starves. Callers pass the time.
+A session keeps its partitions in the order in which they are read. Partitions that returned data move to the end, so
+that none starves. Callers pass in the current time.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ FINAL_EPOCH: Final = -1
 INITIAL_EPOCH: Final = 0
 _EPOCH_MAX: Final = 0x7FFFFFFF
 _PART: Final = 200
-"""Partitions of one step."""
+"""How many partitions of a large request are processed before yielding to the event loop."""
 
 Key = tuple["str | bytes", int]
 
 
 class CachedPartition:
-    """One partition of a fetch: what was requested, and what the last response contained."""
+    """One partition in a fetch: what the client requested, and the offsets that the last response reported."""
 
     __slots__ = (
         "fetch_offset",
@@ -47,9 +47,9 @@ class CachedPartition:
     def __init__(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> None:
         self.topic = topic
         self.name: str | None = None
-        """The topic's name, once it is gone."""
+        """The topic's name, saved when its replica disappears."""
         self.replica: Replica | None = None
-        """What was read last."""
+        """The replica that was last read."""
         self.index = requested.partition
         self.high_watermark = self.log_start_offset = -1
         self.update(requested)
@@ -62,7 +62,7 @@ class CachedPartition:
 
 
 class Session:
-    """A consumer's partitions. `epoch` is that of its next request; `replica_id` -1: no follower."""
+    """A fetch session. `epoch` is the epoch expected in the next request, and `replica_id` is -1 for a consumer."""
 
     __slots__ = ("by_id", "epoch", "id", "last_used_ms", "owner", "replica_id", "wants")
 
@@ -74,27 +74,27 @@ class Session:
         self.last_used_ms = now_ms
         self.replica_id = -1
         self.owner = ""
-        """The principal that has begun a consumer's session."""
+        """The principal that opened a consumer's session."""
 
     def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
         return CachedPartition(topic, requested)
 
     def updated(self, key: Key, want: CachedPartition) -> None:
-        """A request changes a partition that is fetched already."""
+        """Called when a request updates a partition that is already in the session."""
 
     def forgotten(self, key: Key, want: CachedPartition) -> None:
-        """A partition is not fetched any more."""
+        """Called when a partition is removed from the session."""
 
     def closed(self) -> None:
-        """The session has ended."""
+        """Called when the session is closed or evicted."""
 
 
 NewSession = Callable[[int, bool, "dict[Key, CachedPartition]", float], Session]
-"""(id, by_id, wants, now_ms): a consumer's session, or another kind."""
+"""A session factory, called with (id, by_id, wants, now_ms)."""
 
 
 class Fetch:
-    """What one request fetches, with its session. `incremental`: the response has only what changed."""
+    """The partitions that one request fetches, and its session. An `incremental` response contains only changes."""
 
     __slots__ = ("incremental", "session", "session_id", "wants")
 
@@ -120,7 +120,9 @@ def _forgotten(request: FetchRequest, by_id: bool) -> Iterable[Key]:
 
 
 class FetchSessions:
-    """A broker's sessions: at most `slots`; a new one may take the place of one idle for `min_eviction_ms`."""
+    """A broker's cache of up to `slots` fetch sessions. A new session may evict one that was idle for
+    `min_eviction_ms`.
+    """
 
     def __init__(self, slots: int, entropy: Entropy, min_eviction_ms: float = 120000) -> None:
         self._slots = slots
@@ -130,9 +132,10 @@ class FetchSessions:
         self.evictions = 0
 
     def begin(self, request: FetchRequest, by_id: bool, now_ms: float, new: NewSession = Session) -> Fetch:
-        """Apply a request to its session, or to one made by `new`. Raises KafkaError 70, 71 or 106.
+        """Apply a request to its session, or create a session with `new`.
 
-        A follower's fetch has a session even if that is not kept; its id is 0 then.
+        A follower's fetch always gets a session object, which has id 0 if it is not cached. Raises KafkaError if the
+        session is unknown, the epoch is wrong, or the request switches between topic names and ids.
         """
         epoch = request.session_epoch
         if epoch in (FINAL_EPOCH, INITIAL_EPOCH):
@@ -168,13 +171,16 @@ class FetchSessions:
         return Fetch(found.wants, found, True)
 
     def check_owner(self, session_id: int, principal: str) -> None:
-        """Only the first request of a session names its topics, so others must not continue it. Raises KafkaError."""
+        """Raise KafkaError if another principal opened the session.
+
+        Later requests of a session do not name its topics, so taking over a session would bypass authorization.
+        """
         session = self._sessions.get(session_id)
         if session is not None and session.owner != principal:
             raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
 
     def begin_in_parts(self, request: FetchRequest, by_id: bool, now_ms: float) -> Work[Fetch]:
-        """`begin` for a consumer's request with very many partitions."""
+        """Do what `begin` does for a consumer's request with many partitions, yielding between chunks."""
         head = copy(request)
         head.topics, head.forgotten_topics_data = [], []
         fetch = self.begin(head, by_id, now_ms)
@@ -212,7 +218,7 @@ class FetchSessions:
                     session.forgotten(key, gone)
 
     def _keep(self, session: Session, now_ms: float) -> None:
-        """Give a session an id, unless there is no free slot: as in Kafka, the response then has none."""
+        """Cache a session and give it an id. If there is no free slot, its id stays 0, as in Kafka."""
         if not self._make_room(now_ms, session.replica_id >= 0):
             return
         session_id = 0
@@ -222,7 +228,7 @@ class FetchSessions:
         self._sessions[session_id] = session
 
     def _make_room(self, now_ms: float, is_follower: bool) -> bool:
-        """Free a slot. Sessions of followers may also replace those of consumers that are not idle."""
+        """Free a slot and return True if possible. A follower's session may also evict an active consumer's session."""
         if len(self._sessions) < self._slots:
             return True
         if not self._sessions:
@@ -239,7 +245,7 @@ class FetchSessions:
         return True
 
     def end_consumers(self) -> None:
-        """End all sessions but those of followers. Clients begin new ones, and name their partitions again."""
+        """Close all consumer sessions. The clients then open new ones and list their partitions again."""
         for session in [session for session in self._sessions.values() if session.replica_id < 0]:
             del self._sessions[session.id]
             session.closed()
@@ -248,6 +254,6 @@ class FetchSessions:
         return len(self._sessions)
 
     def partitions(self, session_id: int) -> Collection[Key]:
-        """Those of a session; none if there is no such session."""
+        """Return the partitions of a session, or nothing if there is no such session."""
         session = self._sessions.get(session_id)
         return () if session is None else session.wants

@@ -1,7 +1,7 @@
-"""Fetches of followers (replica id 0 and up), which read to the end of the log.
+"""Serves Fetch requests from followers (replica id 0 and up), which read up to the log end offset.
 
-A follower that fetches from an offset has everything below it: this moves the high watermark and the ISR when the
-request arrives, not when the response is sent. The fetch then waits for the end of a log to move.
+A follower that fetches from an offset has all records before it. So the high watermark and the ISR are updated when the
+request arrives, not when the response is sent. The fetch then waits for a log to grow.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ _REPLICA_STATE_SINCE: Final = 15
 
 
 def follower_of(request: FetchRequest, version: int) -> tuple[int, int]:
-    """(broker id, broker epoch) of the follower that fetches; -1 and -1 for a consumer."""
+    """Return the fetching follower's (broker id, broker epoch), or (-1, -1) for a consumer."""
     if version >= _REPLICA_STATE_SINCE:
         return request.replica_state.replica_id, request.replica_state.replica_epoch
     return request.replica_id, -1
 
 
 def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> FetchResponse | Reply[Message | None]:
-    """Serve a follower. Raises KafkaError, as sessions do."""
+    """Serve a follower's fetch. Raises KafkaError for session errors."""
     replica_id, replica_epoch = follower_of(request, context.api_version)
     by_id = context.api_version >= _TOPIC_IDS_SINCE
     replicas, now_ms = broker.replicas, broker.clock.monotonic_ms()
@@ -49,14 +49,14 @@ def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> Fet
     fetch = broker.fetch_sessions.begin(request, by_id, now_ms, new_session)
     session = fetch.session
     if not isinstance(session, FollowerSession) or session.replica_id != replica_id:
-        # Nothing is left to fetch, or the session belongs to another client, which no broker does.
+        # Either nothing is left to fetch, or the session is another client's, which a real broker never asks for.
         return fetch_response([], fetch.session_id, context.api_version, None)
     reading = _FollowerFetch(broker, context, request, session, replica_epoch, fetch.incremental)
     return reading.begin(now_ms)
 
 
 class _FollowerFetch:
-    """One fetch of a follower; a `Waiting` of its session."""
+    """One Fetch request of a follower. It implements `Waiting` for the follower's session."""
 
     __slots__ = (
         "_broker",
@@ -90,7 +90,8 @@ class _FollowerFetch:
     def begin(self, now_ms: float) -> FetchResponse | Reply[Message | None]:
         session, request = self._session, self._request
         if session.waiting is not None:
-            session.waiting.finish()  # its connection is lost: a follower has one fetch at a time
+            # A follower sends one fetch at a time, so the earlier fetch's connection must be gone.
+            session.waiting.finish()
         is_stale = self._broker.replicas.is_stale(session.replica_id, self._epoch)
         session.was_touched = False
         is_enough = self._read(is_arrival=True, is_stale=is_stale)
@@ -102,7 +103,7 @@ class _FollowerFetch:
         session.waiting = self
         self._timer = self._broker.clock.call_later(request.max_wait_ms, self.finish)
         if session.was_touched:
-            # The fetch has committed records, and a coordinator has appended more at once.
+            # This fetch advanced the high watermark, and a coordinator reacted by appending more records.
             session.touch()
         return self._reply
 
@@ -133,7 +134,10 @@ class _FollowerFetch:
         return fetch_response(results, session.id, context.api_version, replicas.image)
 
     def _read(self, *, is_arrival: bool = False, is_stale: bool = False) -> bool:
-        """Read what has changed; True if the response must not wait: enough bytes, or something to act on."""
+        """Read the changed partitions.
+
+        Return True to respond now, because there are enough bytes or an urgent result.
+        """
         session, request, results = self._session, self._request, self._results
         max_bytes = min(request.max_bytes, self._broker.fetch_max_bytes)
         left = max_bytes
@@ -159,16 +163,17 @@ class _FollowerFetch:
             ):
                 results[key] = want, data
             if size:
-                # Those that had data come last the next time, so that none starves.
+                # Partitions that returned data are read last next time, so that none starves.
                 session.changed[key] = session.changed.pop(key)
             elif self._is_settled(want, data):
                 del session.changed[key]
         return is_urgent or self._is_full or total >= min(request.min_bytes, max_bytes)
 
     def _is_settled(self, want: FollowerPartition, data: Data) -> bool:
-        """Whether the partition need not be read again before it calls `on_change`: `data` is up to date.
+        """Return whether the partition can be skipped until it calls `on_change`, because `data` is up to date.
 
-        A follower out of sync may join the ISR as soon as the metadata allows it, without a call of the partition.
+        It cannot be skipped for an out-of-sync follower, which may join the ISR as soon as the metadata allows it. The
+        partition does not call `on_change` for that.
         """
         partition = want.partition
         return (
@@ -197,7 +202,7 @@ class _FollowerFetch:
         except KafkaError as error:
             return unreadable(want.index, error.code)
         except Exception:
-            # As in Kafka: the follower gets the others, and tries this one again after a pause.
+            # As in Kafka, the follower still gets the other partitions, and retries this one after a backoff.
             log.exception("could not read %s-%d for broker %d", partition.topic, want.index, self._session.replica_id)
             return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
 
@@ -223,7 +228,7 @@ class _FollowerFetch:
         return _data(want, log, found)
 
     def _throttle(self, partition: Partition, found: bytes | bytearray | memoryview) -> bytes | bytearray | memoryview:
-        """`leader.replication.throttled.*`: a replica out of sync gets nothing while the rate exceeds the limit."""
+        """Apply `leader.replication.throttled.*`: return no records while the rate exceeds the limit."""
         quota = self._broker.replicas.leader_quota
         if not quota.is_throttled(partition.topic, partition.index):
             return found
@@ -240,7 +245,7 @@ class _FollowerFetch:
 
 
 def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
-    """Whether the log has more than the `size` bytes that were read from `offset` on: the response holds no more."""
+    """Return whether the log continues after the `size` bytes read from `offset`, which means the response is full."""
     start = log.reader.position_of(offset)
     return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
 

@@ -1,8 +1,8 @@
-"""A follower's fetch session, with the set of partitions that have changed.
+"""Fetch sessions of followers, which track the partitions that have changed.
 
-A follower fetches thousands of partitions, of which few change. Partitions report changes, so that the cost of a
-request depends on these alone. Unchanged partitions count as read: a follower at the end of the log was caught up
-whenever it last fetched.
+A follower may fetch thousands of partitions, of which only a few change. Partitions report their changes to the
+session, so a request costs O(changed partitions). An unchanged partition counts as fetched: a follower at the log end
+offset was caught up at the time of its last fetch.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
 
 class Waiting(Protocol):
-    """The session's fetch that waits for something."""
+    """A session's fetch that is waiting for records."""
 
     def look(self) -> None:
-        """Read again what has changed."""
+        """Reread the changed partitions, and respond if there is enough."""
         ...
 
     def finish(self) -> None:
@@ -32,7 +32,7 @@ class Waiting(Protocol):
 
 
 class FollowerPartition(CachedPartition):
-    """One partition that a follower fetches; a `Watcher` of it."""
+    """One partition in a follower's session. It implements `Watcher` for that partition."""
 
     __slots__ = ("follower_log_start", "partition", "session")
 
@@ -48,10 +48,11 @@ class FollowerPartition(CachedPartition):
         self.follower_log_start = requested.log_start_offset
 
     def watch(self, partition: Partition) -> None:
-        """Get the changes of `partition` from now on, in place of another session of the same follower.
+        """Subscribe to the changes of `partition`, displacing any other session of the same follower.
 
-        The order of arrival does not show which of two sessions is current: a request of a lost connection may arrive
-        late. The displaced session reads the partition with every further fetch, and takes it back.
+        Arrival order does not tell which of two sessions is current, because a request from a lost connection may
+        arrive late. So the displaced session rereads the partition on its next fetch, if there is one, and takes it
+        back.
         """
         if self.partition is not partition:
             self.leave()
@@ -77,7 +78,7 @@ class FollowerPartition(CachedPartition):
         if partition is not None and partition.replication is not None:
             follower = partition.replication.followers.get(session.replica_id)
             if follower is not None:
-                # So far it was at the end of the log, in all fetches that did not read it.
+                # Until now the follower was at the log end offset, in every fetch that skipped this partition.
                 follower.last_fetch_ms = max(follower.last_fetch_ms, session.last_fetch_ms)
                 follower.last_caught_up_ms = max(follower.last_caught_up_ms, session.last_fetch_ms)
 
@@ -91,7 +92,7 @@ class FollowerPartition(CachedPartition):
 
 
 class FollowerSession(Session):
-    """A follower's partitions, and those that have changed (`changed`). `id` 0: it lasts for one fetch."""
+    """A follower's fetch session. `changed` holds the partitions to read. A session with id 0 lasts for one fetch."""
 
     __slots__ = ("_wake_later", "_will_wake", "changed", "last_fetch_ms", "replica_id", "waiting", "was_touched")
 
@@ -110,7 +111,7 @@ class FollowerSession(Session):
         self.changed: dict[Key, FollowerPartition] = {}
         self.waiting: Waiting | None = None
         self.last_fetch_ms = float("-inf")
-        """When it last fetched with the broker epoch of the metadata."""
+        """When the follower last fetched with a broker epoch that was not stale."""
         self.was_touched = False
         """Whether a partition has changed while no fetch was waiting."""
         self._wake_later = wake_later
@@ -131,7 +132,7 @@ class FollowerSession(Session):
         want.leave()
 
     def touch(self) -> None:
-        """Have the waiting fetch read again at the end of this turn."""
+        """Make the waiting fetch read again at the end of this event loop iteration."""
         if self.waiting is None:
             self.was_touched = True
         elif not self._will_wake:
@@ -144,7 +145,7 @@ class FollowerSession(Session):
             self.waiting.look()
 
     def closed(self) -> None:
-        """The session has ended."""
+        """Stop watching the partitions, and complete the waiting fetch."""
         for want in self.wants.values():
             assert isinstance(want, FollowerPartition)
             want.leave()

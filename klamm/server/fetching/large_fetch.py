@@ -1,4 +1,4 @@
-"""Fetches of very many partitions, in steps, so that they do not block those of other clients."""
+"""Serves fetches of very many partitions in steps, so that they do not block other clients."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from klamm.server.fetching.fetch_sessions import CachedPartition, Fetch, FetchSessions
 
 LARGE: Final = 500
-"""Partitions that are read at once."""
+"""The maximum number of partitions that are read without yielding to the event loop."""
 _PART: Final = 50
 _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
-"""Errors of partitions that come last in a response, in this order."""
+"""Partitions with these errors come last in a response, in this order."""
 
 
 class Reading(Protocol):
-    """A fetch, as `handlers/fetch.py` has it. `results` are of what was read last."""
+    """The interface of the fetch object in `handlers/fetch.py`. `results` holds the results of the last `read`."""
 
     fetch: Fetch
     results: list[tuple[CachedPartition, Data]]
@@ -40,7 +40,7 @@ def is_large(topics: Sequence[FetchRequest.FetchTopic]) -> bool:
 def serve(
     sessions: FetchSessions, request: FetchRequest, by_id: bool, now_ms: float, new: Callable[[Fetch], Reading]
 ) -> Work[FetchResponse]:
-    """Serve a request that `is_large`. Raises KafkaError, as sessions do."""
+    """Serve a request for which `is_large` is true. Raises KafkaError for session errors."""
     fetch = yield from sessions.begin_in_parts(request, by_id, now_ms)
     return (yield from read_and_respond(new(fetch)))
 
@@ -70,7 +70,7 @@ def read_and_respond(reading: Reading) -> Work[FetchResponse]:
 
 
 def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
-    """Returns whether that is enough, the partitions, and the mark of each when it was read."""
+    """Read all partitions. Return whether there is enough data, the partitions, and their `_marks` when read."""
     is_enough = False
     wants = list(reading.fetch.wants.values())
     marks: list[int] = []
@@ -88,7 +88,7 @@ def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]
 
 
 def _marks(wants: Sequence[CachedPartition]) -> list[int]:
-    """For each partition, a number that changes when more of it can be read."""
+    """Return a number for each partition that changes whenever more records become readable."""
     return [
         -1 if (replica := want.replica) is None else replica.log.high_watermark + replica.log.last_stable_offset
         for want in wants
@@ -96,7 +96,7 @@ def _marks(wants: Sequence[CachedPartition]) -> list[int]:
 
 
 def _append(whole: FetchResponse, part: FetchResponse) -> None:
-    """Add the rows of the next partitions; a topic may go on."""
+    """Append the partitions of `part` to `whole`, merging a topic that spans both."""
     first, last = part.responses[0], whole.responses[-1]
     if (first.topic, first.topic_id) == (last.topic, last.topic_id):
         last.partitions += first.partitions

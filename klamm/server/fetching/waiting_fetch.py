@@ -1,8 +1,8 @@
-"""A consumer's fetch that waits for more bytes. It counts new bytes, and the logs are read once, at the end.
+"""Lets a consumer's fetch wait for more bytes. New bytes are only counted; the logs are read once, at the end.
 
-An append costs it a comparison or two, however many partitions it fetches. The count is Kafka's estimate
-(`DelayedFetch`): bytes up to the high watermark or the last stable offset, for each partition at most as many as the
-fetch accepts. A fetch from an older segment does not wait.
+An append costs a waiting fetch O(1), however many partitions it covers. The count is the estimate of Kafka's
+`DelayedFetch`: the bytes up to the high watermark or last stable offset, capped at each partition's fetch limit. A
+fetch from an older segment does not wait.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ _ENOUGH: Final = 1 << 62
 
 
 class _Watch:
-    """One partition of a waiting fetch; called when the partition has moved."""
+    """One partition of a waiting fetch. The replica calls this object when the partition changes."""
 
     __slots__ = ("end", "fetch", "replica", "size", "start", "want")
 
     def __init__(self, fetch: WaitingFetch, want: CachedPartition, replica: Replica) -> None:
         self.fetch, self.want, self.replica = fetch, want, replica
         self.end = want.fetch_offset
-        """What was visible when `size` was counted."""
+        """The end of the readable offsets at the time `size` was counted."""
         self.size = 0
         self.start: tuple[LogSegment, int] | None = None
-        """The position of the fetched offset, once known."""
+        """The segment and file position of the fetch offset, once they are known."""
 
     def __call__(self) -> None:
         self.fetch.moved(self)
 
 
 class WaitingFetch:
-    """Waits for `min_bytes` in the partitions that were read for `wants`; `done()` is called once.
+    """Waits until the partitions in `wants` have `min_bytes` or the wait times out, then calls `done()` once.
 
-    `find(want)` returns the replica to read now, or raises KafkaError.
+    `find(want)` returns the replica that would be read now, or raises KafkaError.
     """
 
     __slots__ = ("_done", "_find", "_isolation_level", "_min_bytes", "_poll", "_rough", "_timer", "_total", "_watches")
@@ -58,15 +58,15 @@ class WaitingFetch:
         self._min_bytes, self._isolation_level = min_bytes, isolation_level
         self._find, self._done = find, done
         self._watches = [_Watch(self, want, want.replica) for want in wants if want.replica is not None]
-        self._rough: set[_Watch] = set()  # those whose size counts bytes, too, that cannot be read yet
+        self._rough: set[_Watch] = set()  # their sizes include bytes that are not readable yet
         self._total = 0
 
     def has_enough(self) -> bool:
-        """Count what can be read already."""
+        """Count the bytes that are already readable, and return whether they are enough."""
         return any(self._count(watch, watch.replica.visible_end(self._isolation_level)) for watch in self._watches)
 
     def begin(self, clock: Clock, wait_ms: float, poll: LongPoll | None = None) -> None:
-        """`poll` can end the wait earlier."""
+        """Start waiting for up to `wait_ms`. `poll` can end the wait early."""
         for watch in self._watches:
             watch.replica.waiters[watch] = None
         self._timer = clock.call_later(wait_ms, self._finish)
@@ -75,7 +75,7 @@ class WaitingFetch:
             poll.end = self._finish
 
     def moved(self, watch: _Watch) -> None:
-        """More may be read of a partition, or its leadership has changed."""
+        """Handle a partition that has more readable records or a new leader."""
         if not self._watches:
             return
         end = watch.replica.visible_end(self._isolation_level)
@@ -83,7 +83,7 @@ class WaitingFetch:
             self._finish()
 
     def _has_changed(self, watch: _Watch) -> bool:
-        """Whether another replica is to be read now, or none, or the client has the wrong leader epoch."""
+        """Return whether the replica is gone or was replaced, or the client's leader epoch no longer matches."""
         try:
             replica = self._find(watch.want)
         except KafkaError:
@@ -91,7 +91,7 @@ class WaitingFetch:
         return replica is not watch.replica or replica.check_epoch(max(watch.want.leader_epoch, -1)) != 0
 
     def _count(self, watch: _Watch, end: int) -> bool:
-        """Count a partition again that can be read up to `end`; True when there is enough."""
+        """Recount a partition that is now readable up to `end`. Return True if the fetch should complete."""
         if end == watch.end:
             return False
         watch.end = end
@@ -108,7 +108,7 @@ class WaitingFetch:
         return self._total >= self._min_bytes
 
     def _resize(self, watch: _Watch, *, is_rough: bool) -> None:
-        """`is_rough`: up to the end of the log, which costs nothing to find."""
+        """Update a partition's byte count. With `is_rough`, count up to the log's end, which needs no index lookup."""
         log, want = watch.replica.log, watch.want
         if watch.start is None:
             watch.start = log.reader.position_of(want.fetch_offset)

@@ -1,4 +1,4 @@
-"""Each API has one handler module, whose docstring lists the changes of its versions.
+"""The request handlers, one module per Kafka API. Each module's docstring lists what the API's versions add.
 
-Begin with `network/api_table.py`, which says how each one is called.
+Begin with `network/api_table.py`, which says how each handler is called.
 """

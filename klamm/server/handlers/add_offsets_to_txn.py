@@ -1,6 +1,6 @@
-"""AddOffsetsToTxn v0-4 (KIP-98): v2 PRODUCER_FENCED (KIP-588); v4 TRANSACTION_ABORTABLE (KIP-890).
+"""AddOffsetsToTxn v0-4 (KIP-98): add the group's `__consumer_offsets` partition to a transaction.
 
-It adds the partition of `__consumer_offsets` that keeps the group.
+v2 adds PRODUCER_FENCED (KIP-588), and v4 TRANSACTION_ABORTABLE (KIP-890).
 """
 
 from __future__ import annotations

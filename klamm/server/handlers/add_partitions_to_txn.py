@@ -1,7 +1,8 @@
-"""AddPartitionsToTxn v0-5 (KIP-98): v2 PRODUCER_FENCED (KIP-588).
+"""AddPartitionsToTxn v0-5 (KIP-98): add partitions to a transaction.
 
-v4 and later come from brokers (KIP-890), with several transactions: they add the partitions of a write, or only verify
-that the transaction has them. v5 can respond with TRANSACTION_ABORTABLE.
+v2 adds PRODUCER_FENCED (KIP-588). v4 and later are sent by brokers (KIP-890) and can cover several transactions. They
+either add the partitions being written to, or only verify that the transaction has them. v5 can return
+TRANSACTION_ABORTABLE.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def handle(
             rows.append(Result(transactional_id=transaction.transactional_id, topic_results=results))
         return AddPartitionsToTxnResponse(results_by_transaction=rows)
     topics = request.v3_and_below_topics
-    if request.v3_and_below_transactional_id is None:  # one of the topics was refused
+    if request.v3_and_below_transactional_id is None:  # authorization failed for one of the topics
         codes = dict.fromkeys((yield from _partitions(topics)), errors.OPERATION_NOT_ATTEMPTED)
         return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=(yield from _results(topics, codes)))
     transaction = Transaction(
@@ -75,7 +76,7 @@ def _partitions(topics: Sequence[AddPartitionsToTxnTopic]) -> Work[frozenset[Top
 
 
 def _add(broker: Broker, transaction: Transaction, client_version: int) -> Work[Codes | Reply[Codes]]:
-    """Add or verify all partitions, if they exist."""
+    """Add or verify a transaction's partitions. If any of them does not exist, nothing is attempted."""
     partitions = yield from _partitions(transaction.topics)
     topics, missing, pace = broker.metadata.image.topics.by_name, set(), Pace(256)
     for name, index in partitions:
@@ -95,7 +96,7 @@ def _add(broker: Broker, transaction: Transaction, client_version: int) -> Work[
 
 
 def _results(topics: Sequence[AddPartitionsToTxnTopic], codes: Codes) -> Work[list[AddPartitionsToTxnTopicResult]]:
-    """Each partition once."""
+    """Build the response entries, listing each partition once."""
     results: dict[str, dict[int, AddPartitionsToTxnPartitionResult]] = {}
     pace = Pace()
     for topic in topics:

@@ -30,5 +30,5 @@ def handle(
 def _name(
     entry: AlterClientQuotasRequest.EntryData | AlterClientQuotasResponse.EntryData,
 ) -> str:
-    """The entity as users write it: user=alice,client-id=x."""
+    """Format a quota entity as users write it, e.g. client-id=x,user=alice."""
     return ",".join(sorted(f"{part.entity_type}={part.entity_name or '<default>'}" for part in entry.entity))

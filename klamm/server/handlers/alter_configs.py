@@ -1,6 +1,6 @@
-"""AlterConfigs v0-2: settings that are not named get their defaults (KIP-133). Replaced by IncrementalAlterConfigs.
+"""AlterConfigs v0-2 (KIP-133): replace all settings of a resource. IncrementalAlterConfigs supersedes this API.
 
-The controller decides; this broker first checks what only a broker can. Loggers cannot be altered this way.
+This broker validates broker settings first, and the controller applies the change. This API cannot change loggers.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""AlterReplicaLogDirs v1-2 (KIP-113): move replicas between the log directories of this broker; v2 is flexible.
+"""AlterReplicaLogDirs v1-2 (KIP-113): move replicas between this broker's log directories. v2 is flexible.
 
-The response reports whether the move has started. A replica that is not on this broker yet has REPLICA_NOT_AVAILABLE,
-and will be created in that directory; a partition that does not exist has UNKNOWN_TOPIC_OR_PARTITION.
+The response reports whether the move has started. A replica that is not on this broker yet gets REPLICA_NOT_AVAILABLE,
+and will later be created in the requested directory. A partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION.
 """
 
 from __future__ import annotations

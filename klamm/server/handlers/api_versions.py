@@ -1,14 +1,14 @@
-"""ApiVersions v0-5: what is served here, and the features of the cluster.
+"""ApiVersions v0-5: report the API versions that this listener serves, and the cluster's features.
 
-Of APIs that are forwarded, only versions are advertised that the active controller supports as well. v3 names the
-client's software, which is checked as in Kafka, and adds features (KIP-511, KIP-584); v4 shows features that may be at
-level 0. v5 has the cluster and node that the client expects; if this is another one, the client has to bootstrap again
-(KIP-1242). `dispatch.py` responds to unknown versions.
+For forwarded APIs, only versions that the active controller also supports are advertised. v3 adds features and the
+client's software name, which is validated as in Kafka (KIP-511, KIP-584). v4 also reports features whose minimum level
+is 0. v5 carries the cluster and node that the client expects, and a mismatch makes it bootstrap again (KIP-1242).
+`dispatch.py` responds to unknown versions.
 
-`klamm.api.versions` lowers the versions for clients. Java uses the transactions of KIP-890 if it sees their feature,
-whatever the versions are, so it is left out with them.
+`klamm.api.versions` lowers the versions for clients. If it hides the versions for KIP-890 transactions, the
+`transaction.version` feature is hidden too, because the Java client goes by the feature alone.
 
-Every connection begins with this request, and its response seldom changes: it is cached in encoded form.
+Every connection begins with this request and the response seldom changes, so it is cached in encoded form.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from klamm.server.broker import Broker
 from klamm.server.network.api_table import served_apis
 
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
-_PRODUCE_LOW: Final = 0  # librdkafka takes compression support from Produce's lowest version; Kafka advertises 0 for it
+_PRODUCE_LOW: Final = 0  # Kafka advertises 0, because librdkafka infers compression support from it
 _TRANSACTIONS_V2: Final = {apis.PRODUCE: 12, apis.END_TXN: 5, apis.TXN_OFFSET_COMMIT: 5}
 
 _Key = tuple[str, int, bytes, bool, int, int, int, tuple[tuple[str, int], ...], tuple[tuple[int, tuple[int, int]], ...]]
@@ -42,7 +42,7 @@ def read_small(frame: memoryview, body_at: int, version: int) -> tuple[None, byt
 
 
 def handle_small(broker: Broker, context: RequestContext, small: tuple[None, bytes]) -> bytes:
-    """The encoded response, which is kept for requests with the same bytes. Raises KafkaError, ProtocolError."""
+    """Return the encoded response, cached by the request's bytes. Raises KafkaError or ProtocolError."""
     body = small[1]
     if broker.version_limits is not None:
         return handle(broker, context, ApiVersionsRequest.decode(body, context.api_version)).encode(context.api_version)
@@ -93,7 +93,7 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
 
 
 def _versions(api: Api, high: int, controller: Mapping[int, tuple[int, int]] | None) -> tuple[int, int]:
-    """The versions to advertise; the first is the larger one if there are none."""
+    """Return the (min, max) versions to advertise. If there are none, min is greater than max."""
     low = _PRODUCE_LOW if api.key == apis.PRODUCE else api.low
     if controller is None or not api.forwardable:
         return low, high
@@ -110,7 +110,7 @@ def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, l
     ]
     response.finalized_features_epoch = image.offset
     levels = dict(image.features)
-    if broker.metadata.kraft_version > 0:  # not in a metadata record, but in the quorum's log
+    if broker.metadata.kraft_version > 0:  # stored in a Raft control record, not in the metadata image
         levels[KRAFT_VERSION] = broker.metadata.kraft_version
     response.finalized_features = [
         ApiVersionsResponse.FinalizedFeatureKey(name=name, max_version_level=level, min_version_level=level)

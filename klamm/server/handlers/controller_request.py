@@ -1,4 +1,4 @@
-"""Requests that the controller decides on without further help of its node."""
+"""The shared handler for requests that are passed to the controller unchanged."""
 
 from __future__ import annotations
 

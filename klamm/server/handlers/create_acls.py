@@ -1,4 +1,7 @@
-"""CreateAcls v1-3: v2 flexible, v3 rules for users (KIP-373). Brokers forward the request to the controller."""
+"""CreateAcls v1-3. v2 is flexible, and v3 adds the User resource type (KIP-373).
+
+Brokers forward it to the controller.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ class _Access(Protocol):
 
 
 def check_elements(access: _Access, resource_type: int, pattern_type: int) -> None:
-    """Raises ProtocolError, which closes the connection, where Kafka cannot parse the rule or filter."""
+    """Raise ProtocolError, which closes the connection, for an ACL or filter that Kafka cannot parse."""
     if UNKNOWN in (resource_type, pattern_type, access.operation, access.permission_type):
         raise ProtocolError("an ACL or ACL filter contains an UNKNOWN element")
 

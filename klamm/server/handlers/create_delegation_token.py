@@ -1,4 +1,4 @@
-"""CreateDelegationToken v1-3: v2 flexible, v3 tokens for other users (KIP-373)."""
+"""CreateDelegationToken v1-3. v2 is flexible, and v3 can create tokens for other users (KIP-373)."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def handle(
 
 
 def _response(version: int, owner: str, requester: str) -> CreateDelegationTokenResponse:
-    """Without a token."""
+    """Return a response with the principals filled in, but no token yet."""
     owner_type, owner_name = split_principal(owner)
     response = CreateDelegationTokenResponse(
         error_code=errors.NONE,

@@ -1,4 +1,4 @@
-"""CreateTopics v2-7: v4 default counts by -1 (KIP-464), v5 returns the configuration (KIP-525), v7 the id (KIP-516)."""
+"""CreateTopics v2-7. v4 accepts -1 for default counts (KIP-464), v5 returns configs (KIP-525), v7 ids (KIP-516)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""DeleteAcls v1-3: v2 flexible, v3 rules for users (KIP-373). Brokers forward the request to the controller."""
+"""DeleteAcls v1-3. v2 is flexible, and v3 adds the User resource type (KIP-373).
+
+Brokers forward it to the controller.
+"""
 
 from __future__ import annotations
 

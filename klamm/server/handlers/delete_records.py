@@ -1,4 +1,4 @@
-"""DeleteRecords v0-2 (KIP-107): move the log start offset up, on all replicas; -1 is the high watermark."""
+"""DeleteRecords v0-2 (KIP-107): advance the log start offset on all replicas. Offset -1 means the high watermark."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Result = Topic.DeleteRecordsPartitionResult
 def handle(
     broker: Broker, context: RequestContext, request: DeleteRecordsRequest
 ) -> Work[DeleteRecordsResponse | Reply[Message | None]]:
-    # If a partition is named several times, the last offset counts.
+    # If a partition is listed more than once, its last offset wins.
     offsets_by_topic: dict[str, dict[int, int]] = {}
     pace = Pace()
     for topic in request.topics:
@@ -64,7 +64,7 @@ def _exists(broker: Broker, name: str, index: int) -> bool:
 def _when_deleted(
     clock: Clock, timeout_ms: int, response: DeleteRecordsResponse, deleting: list[tuple[Result, Partition]]
 ) -> Reply[Message | None]:
-    """The response, once all live followers have deleted the records, too."""
+    """Return a reply that resolves once all live followers have deleted the records too, or on timeout."""
     reply: Reply[Message | None] = Reply()
     left = {id(result): result for result, _ in deleting}
 

@@ -1,6 +1,6 @@
-"""DeleteTopics v1-6: v3 an error code for disabled deletion, v5 error messages, v6 by topic id (KIP-516).
+"""DeleteTopics v1-6. v3 adds TOPIC_DELETION_DISABLED, v5 error messages, and v6 deletion by topic id (KIP-516).
 
-The active controller decides, unless its `delete.topic.enable` forbids it.
+The active controller handles the request, and rejects it if its `delete.topic.enable` is false.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DescribeAcls v1-3: v2 flexible, v3 rules for users (KIP-373). The response is from this broker's metadata."""
+"""DescribeAcls v1-3, answered from this broker's metadata. v2 is flexible; v3 adds the User resource type (KIP-373)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Resource = DescribeAclsResponse.DescribeAclsResource
 def handle(broker: Broker, context: RequestContext, request: DescribeAclsRequest) -> Work[DescribeAclsResponse]:
     check_elements(request, request.resource_type_filter, request.pattern_type_filter)
     if authorizer_of(broker) is None:
-        # Tools take this for "no ACLs here".
+        # Tools interpret this as "there are no ACLs".
         message = "No Authorizer is configured on the broker"
         return DescribeAclsResponse(error_code=errors.SECURITY_DISABLED, error_message=message, resources=[])
     wanted = AclFilter(

@@ -1,4 +1,4 @@
-"""DescribeClientQuotas v0-1: the quotas of the entities that a filter takes, from this broker's image (KIP-546)."""
+"""DescribeClientQuotas v0-1 (KIP-546): return the quotas that match a filter, from this broker's metadata image."""
 
 from __future__ import annotations
 

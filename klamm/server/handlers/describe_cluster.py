@@ -1,6 +1,6 @@
-"""DescribeCluster v0-2 (KIP-700): the brokers and the cluster id.
+"""DescribeCluster v0-2 (KIP-700): return the brokers and the cluster id.
 
-v1 may ask for controllers instead (KIP-919), which only listeners of controllers return; v2 shows fenced brokers
+v1 can ask for the controllers instead (KIP-919), but only on a controller listener. v2 can include fenced brokers
 (KIP-1073).
 """
 

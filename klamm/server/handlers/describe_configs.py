@@ -1,6 +1,7 @@
-"""DescribeConfigs v1-4: every setting of topics, brokers, groups and client metrics subscriptions.
+"""DescribeConfigs v1-4: return the settings of topics, brokers, groups and client metrics subscriptions.
 
-v1 synonyms and sources (KIP-226), v3 types and documentation (KIP-569). No keys means all of them.
+v1 adds synonyms and sources (KIP-226), and v3 types and documentation (KIP-569). A request without keys gets all
+settings.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _NO_TYPE = 0
 
 _RESOURCES_PER_STEP: Final = 64
 _KEYS_MAX: Final = 1024
-"""The settings of requests with more keys are not cached."""
+"""Results are not cached for a resource that asks for more keys than this."""
 _DESCRIBED = frozenset((*KINDS, BROKER_LOGGER_RESOURCE))
 
 
@@ -82,14 +83,14 @@ def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequ
 
 
 class _Shapes:
-    """The settings of resources in one request. Most topics have the same ones, which are encoded once."""
+    """Encodes the configs of the resources in one request. Topics with equal overrides share one encoding."""
 
     def __init__(self, broker: Broker, image: MetadataImage, request: DescribeConfigsRequest, version: int) -> None:
         self._broker, self._image, self._request, self._version = broker, image, request, version
         self._known: dict[tuple[object, ...], EncodedElements] = {}
 
     def configs(self, requested: Requested) -> Work[Any]:
-        """Raises KafkaError."""
+        """Return the encoded configs of a resource. Raises KafkaError."""
         _check(self._broker, self._image, requested)
         kind, names = requested.resource_type, requested.configuration_keys
         if kind != TOPIC_RESOURCE or (names and len(names) > _KEYS_MAX):
@@ -110,7 +111,7 @@ class _Shapes:
         found = EncodedElements()
         for entry in _describe(self._broker, self._image, requested, names):
             shaped = _shape(entry, self._request.include_synonyms)
-            shaped.documentation = "" if kind is None else None  # loggers have an empty one
+            shaped.documentation = "" if kind is None else None  # it is empty, not null, for loggers
             if self._request.include_documentation and kind is not None:
                 shaped.documentation = documentation_of(kind, entry.name)
             found.add(1, encode_struct(DescribeConfigsResponse, shaped, self._version))
@@ -120,7 +121,7 @@ class _Shapes:
 
 
 def _check(broker: Broker, image: MetadataImage, requested: Requested) -> None:
-    """Raises KafkaError if there is no such resource."""
+    """Raise KafkaError if the resource name is invalid or the resource does not exist."""
     kind, name = requested.resource_type, requested.resource_name
     if kind == TOPIC_RESOURCE:
         reason = invalid_name_reason(name)
@@ -151,7 +152,7 @@ def _describe(broker: Broker, image: MetadataImage, requested: Requested, names:
 
 
 def _loggers(names: set[str]) -> list[ConfigEntry]:
-    """The levels of this process's loggers (KIP-412). As in Kafka, they have neither a type nor synonyms."""
+    """Describe this process's log levels (KIP-412). As in Kafka, they have neither a type nor synonyms."""
     return [
         ConfigEntry(name, level, DYNAMIC_BROKER_LOGGER_CONFIG, _NO_TYPE, False, False, ())
         for name, level in log_levels.loggers().items()

@@ -1,4 +1,4 @@
-"""DescribeDelegationToken v1-3: v2 flexible, v3 requesters of tokens (KIP-373)."""
+"""DescribeDelegationToken v1-3. v2 is flexible, and v3 reports who requested each token (KIP-373)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def handle(
     broker: Broker, context: RequestContext, request: DescribeDelegationTokenRequest
 ) -> Work[DescribeDelegationTokenResponse]:
     if context.listener_name in broker.config.listeners.controller_names:
-        raise KafkaError(errors.UNKNOWN_SERVER_ERROR)  # Kafka's controllers advertise the API and do not serve it
+        raise KafkaError(errors.UNKNOWN_SERVER_ERROR)  # Kafka's controllers advertise this API but do not serve it
     if not may_use_tokens(context):
         return DescribeDelegationTokenResponse(error_code=errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, tokens=[])
     secret_key = broker.config.get("delegation.token.secret.key")

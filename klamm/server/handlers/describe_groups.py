@@ -1,6 +1,6 @@
-"""DescribeGroups v0-6: v3 authorized operations (KIP-430); v4 instance ids (KIP-345); v6 GROUP_ID_NOT_FOUND (KIP-1043).
+"""DescribeGroups v0-6. v3 adds authorized operations (KIP-430), and v4 instance ids (KIP-345).
 
-Before version 6 a group that does not exist looks like a dead one.
+A group that does not exist gets GROUP_ID_NOT_FOUND from v6 on (KIP-1043). Earlier versions report it as Dead.
 """
 
 from __future__ import annotations

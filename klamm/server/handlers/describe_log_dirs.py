@@ -1,7 +1,7 @@
-"""DescribeLogDirs v1-5: the log directories, the partitions in them and their sizes.
+"""DescribeLogDirs v1-5: return the log directories, with their partitions and sizes.
 
-v3 a top-level error, v4 the space of the volume (KIP-827), v5 cordoned directories (KIP-1066). Null topics stand
-for all.
+v3 adds a top-level error, v4 the volume's total and free space (KIP-827), and v5 cordoned directories (KIP-1066). A
+null topic list means all topics.
 """
 
 from __future__ import annotations

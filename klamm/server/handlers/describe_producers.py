@@ -1,4 +1,4 @@
-"""DescribeProducers v0 (KIP-664): the producers that this broker's replica of a partition knows."""
+"""DescribeProducers v0 (KIP-664): return the producer state of this broker's replicas."""
 
 from __future__ import annotations
 

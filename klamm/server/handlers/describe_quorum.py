@@ -1,6 +1,6 @@
-"""DescribeQuorum v0-2 (KIP-595): leader, voters and observers of the metadata log.
+"""DescribeQuorum v0-2 (KIP-595): return the leader, voters and observers of the metadata log.
 
-v1 fetch and catch-up times (KIP-836), v2 directory ids and the voters' addresses (KIP-853).
+v1 adds fetch and catch-up times (KIP-836). v2 adds directory ids and the voters' addresses (KIP-853).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""DescribeShareGroupOffsets v0-1 (KIP-932): v1 the lag (KIP-1226).
+"""DescribeShareGroupOffsets v0-1 (KIP-932). v1 adds the lag (KIP-1226).
 
-The share coordinators have the start offsets; a partition without one has -1.
+The start offsets are read from the share coordinators. A partition without one is reported as -1.
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ def handle(
 
 
 def _describe(broker: Broker, group: RequestedGroup) -> Work[list[Topic]]:
-    """Raises KafkaError if all topics are requested and this broker does not coordinate the group."""
+    """Return a group's offsets.
+
+    Raises KafkaError if all topics are requested and this broker is not the coordinator.
+    """
     image = broker.metadata.image.topics
     requested = _all(broker, image, group.group_id) if group.topics is None else group.topics
     summaries = yield from _summaries(broker, image, group.group_id, requested)
@@ -84,7 +87,7 @@ def _all(broker: Broker, image: TopicsImage, group_id: str) -> list[RequestedTop
 def _summaries(
     broker: Broker, image: TopicsImage, group_id: str, requested: Iterable[RequestedTopic]
 ) -> Work[dict[tuple[str, int], Summary]]:
-    """What the share coordinators know, by topic and partition."""
+    """Fetch the state summaries from the share coordinators, and return them by (topic, partition)."""
     states, pace = [], Pace()
     for topic in requested:
         if pace.is_over():

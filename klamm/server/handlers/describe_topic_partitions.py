@@ -1,6 +1,6 @@
-"""DescribeTopicPartitions v0 (KIP-966): topics with their eligible leader replicas, a page at a time.
+"""DescribeTopicPartitions v0 (KIP-966): describe topics, including eligible leader replicas, one page at a time.
 
-Topics are sorted by name. The page starts at `cursor`, the next one at `next_cursor`.
+Topics are sorted by name. A page starts at the request's `cursor`, and the next page at the response's `next_cursor`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials v0: which SCRAM credentials users have, from this broker's image (KIP-554).
+"""DescribeUserScramCredentials v0 (KIP-554): list users' SCRAM mechanisms, from this broker's metadata image.
 
 `kafka-configs --describe --entity-type users` requests them together with the quotas.
 """

@@ -1,4 +1,4 @@
-"""ElectLeaders v0-2: elect leaders (KIP-183); v1 also uncleanly (KIP-460)."""
+"""ElectLeaders v0-2: trigger preferred leader elections (KIP-183). v1 adds unclean elections (KIP-460)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""EndTxn v0-5 (KIP-98): v2 PRODUCER_FENCED (KIP-588); v5 a new epoch after each transaction (KIP-890)."""
+"""EndTxn v0-5 (KIP-98). v2 adds PRODUCER_FENCED (KIP-588), and v5 bumps the epoch after each transaction (KIP-890)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Envelope v0: a request that a broker forwards to the active controller for its client (KIP-590).
+"""Envelope v0 (KIP-590): a client's request that a broker has forwarded to the active controller.
 
-It contains a whole request or response, headers included, and the client's principal and address.
+The envelope wraps a complete request, including its header, along with the client's principal and address. The response
+is wrapped likewise.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
 
 
 def _is_from_no_leader(response: object) -> bool:
-    """Whether only another node can describe the quorum: Kafka has this exception, too."""
+    """Return whether this is a DescribeQuorum response from a non-leader, which Kafka turns into NOT_CONTROLLER too."""
     return isinstance(response, DescribeQuorumResponse) and any(
         partition.error_code == errors.NOT_LEADER_OR_FOLLOWER
         for topic in response.topics
@@ -64,7 +65,10 @@ def _is_from_no_leader(response: object) -> bool:
 
 
 def _principal(data: bytes | None) -> DefaultPrincipalData:
-    """An int16 version and a DefaultPrincipalData. Raises KafkaError PRINCIPAL_DESERIALIZATION_FAILURE."""
+    """Decode an int16 version followed by DefaultPrincipalData.
+
+    Raises KafkaError (PRINCIPAL_DESERIALIZATION_FAILURE).
+    """
     raw = bytes(data or b"")
     try:
         if len(raw) < 2 or (version := int.from_bytes(raw[:2], "big", signed=True)) != 0:

@@ -1,4 +1,4 @@
-"""ExpireDelegationToken v1-2: lets a token expire earlier, or at once."""
+"""ExpireDelegationToken v1-2: make a token expire earlier, or immediately."""
 
 from __future__ import annotations
 

@@ -1,10 +1,12 @@
 """Fetch v4-18: read record batches from an offset, and wait if there are none.
 
-v7 fetch sessions (KIP-227); v9 leader epoch checks (KIP-320); v11 rack id (KIP-392); v12 diverging epochs (KIP-595);
-v13 topic ids (KIP-516); v15 replica state (KIP-903); v16 leader endpoints (KIP-951); v17 and v18 concern replicas.
+v7 adds fetch sessions (KIP-227), v9 leader epoch checks (KIP-320), v11 the rack id (KIP-392), v12 diverging epochs
+(KIP-595), v13 topic ids (KIP-516), v15 the replica state (KIP-903) and v16 leader endpoints (KIP-951). v17 and v18 only
+affect replicas.
 
-Batches are sent as they are in the log: a fetch in the middle of a batch gets the whole batch. This module serves
-consumers, from v11 on also as a follower; `server/fetching/follower_fetch.py` serves followers.
+Batches are sent as they are stored, so a fetch from the middle of a batch gets the whole batch. This module serves
+consumers, which from v11 on may also read from a follower replica. `server/fetching/follower_fetch.py` serves the
+fetches of followers.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ _logger = logging.getLogger(__name__)
 
 _READ_FROM_FOLLOWERS_SINCE = 11
 _IDLE = missing(-1, errors.NONE)
-"""In place of the row of a partition without records."""
+"""A placeholder for the response entry of a partition that has no new records."""
 _NOT_THERE = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_ID})
 
 
@@ -72,7 +74,7 @@ def handle(
 
 
 def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
-    """The error of the whole request. Kafka has none for invalid isolation levels."""
+    """Return a response that fails the whole request with `code`."""
     topics = [] if by_id else request.topics
     return FetchResponse(
         error_code=code,
@@ -81,7 +83,7 @@ def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
 
 
 class _Reading:
-    """One fetch: reads, and if there is too little data, waits and reads again."""
+    """A consumer's Fetch request in progress. It reads, and if there is too little data, waits and reads again."""
 
     __slots__ = (
         "_broker",
@@ -104,17 +106,19 @@ class _Reading:
         if broker.policies is not None and broker.policies.quotas is not None:
             self._max_bytes = int(min(self._max_bytes, broker.policies.quotas.fetch_bytes_max(context)))
         self._size, self._has_idle = 0, False
-        self._poll = context.long_poll if request.min_bytes <= 1 else None  # a test may rely on a larger minimum
+        # Do not cut short a wait for a larger min_bytes: a test may rely on it.
+        self._poll = context.long_poll if request.min_bytes <= 1 else None
 
     def begin(self) -> None:
-        """Discard what was read."""
+        """Reset the byte count, to read the partitions from the start."""
         self._size = 0
 
     def read(self, wants: Iterable[CachedPartition], may_wait: bool = False) -> bool:
-        """Read partitions, after others since `begin`; True when there are enough bytes, or an error.
+        """Read `wants` into `results`. Return True to respond now, because there are enough bytes or an error.
 
-        The loop is written for partitions without news, of which there can be thousands. If the fetch `may_wait`, their
-        rows are only made by a `response` in the same step.
+        Bytes add up over calls until `begin` is called. The loop is optimized for unchanged partitions, of which there
+        can be thousands. With `may_wait`, those get the `_IDLE` placeholder, which `response` fills in. In that case
+        `response` must be called before yielding to the event loop, or not at all.
         """
         replicas, is_committed, incremental = (
             self._broker.replicas,
@@ -170,7 +174,7 @@ class _Reading:
         return is_urgent or self._size >= self._request.min_bytes or self._size >= self._max_bytes
 
     def _read_log(self, log: PartitionLog, want: CachedPartition, end: int) -> FetchData:
-        """Raises KafkaError."""
+        """Read a partition up to offset `end`, within the remaining byte limits. Raises KafkaError."""
         size = self._size
         left = max(0, self._max_bytes - size) if size else self._max_bytes
         limit = want.max_bytes if want.max_bytes < left else left
@@ -195,7 +199,10 @@ class _Reading:
         return (missing if code in _NOT_THERE else unreadable)(want.index, code)
 
     def _code(self, want: CachedPartition, code: int) -> int:
-        """The error for a partition. If a session's topic id is unknown now, its topic was deleted or created again."""
+        """Return the error code for a partition.
+
+        A topic id that the session knew means a deleted or recreated topic.
+        """
         if code != errors.UNKNOWN_TOPIC_ID or want.name is None:
             return code
         image = self._broker.replicas.image
@@ -203,7 +210,9 @@ class _Reading:
         return errors.INCONSISTENT_TOPIC_ID if is_replaced else errors.UNKNOWN_TOPIC_OR_PARTITION
 
     def _advice(self, replica: Replica, want: CachedPartition) -> Data | None:
-        """The row that sends the client to another replica or an earlier offset, if it needs one. Raises KafkaError."""
+        """Return an entry that redirects the client to another replica or an earlier offset, or None. Raises
+        KafkaError.
+        """
         if code := replica.check_epoch(max(want.leader_epoch, -1)):
             raise KafkaError(code)
         data = None
@@ -233,7 +242,7 @@ class _Reading:
         return replicas.at_epoch(want.topic, want.index, max(want.leader_epoch, -1))
 
     def response(self) -> FetchResponse:
-        """The response with what was read last; the session remembers what it contains."""
+        """Build the response from the last results, and record in the session what was sent."""
         fetch, context = self.fetch, self._context
         session = fetch.session
         if self._has_idle:
@@ -247,16 +256,16 @@ class _Reading:
         return fetch_response(self.results, fetch.session_id, context.api_version, self._broker.replicas.image, context)
 
     def may_wait(self) -> bool:
-        """Whether it would wait if there were too little data."""
+        """Return whether this fetch would wait if there were too little data."""
         if self._request.max_wait_ms <= 0 or self._broker.fetch_max_wait_ms <= 0 or not self.fetch.wants:
             return False
         return self._poll is None or not self._poll.is_followed
 
     def wait(self, done: Callable[[], None], *, has_moved: bool = False) -> bool:
-        """Call `done` when `min_bytes`, or `max_bytes` if that is less, have come, or `max_wait_ms` is over.
+        """Start waiting, and call `done` once min(`min_bytes`, `max_bytes`) are available or `max_wait_ms` has passed.
 
-        `has_moved`: more has come since partitions were read.
-        False: there is nothing to wait for. What was read may be less, as it ends with whole batches.
+        Set `has_moved` if records have arrived since the partitions were read. Returns False if there is no need to
+        wait. The bytes already read may then still be below the minimum, because a read ends at a batch boundary.
         """
         if not self.may_wait():
             return False
@@ -278,7 +287,10 @@ class _Reading:
         self.reply.resolve(self.response())
 
     def read_natively(self, may_wait: bool) -> bytes | None:
-        """`read` and `response` of a small fetch, encoded. No bytes if it has to wait; None if it needs Python."""
+        """Serve a small fetch in native code and return the encoded response.
+
+        Returns b"" if the fetch has to wait, and None if it needs the Python path.
+        """
         replicas, version = self._broker.replicas, self._context.api_version
         if self._request.min_bytes != 1 or self._max_bytes <= 0 or replicas.selects_by_rack:
             return None

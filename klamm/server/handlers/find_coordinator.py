@@ -1,10 +1,10 @@
-"""FindCoordinator v0-6: v1 transactions (KIP-98); v4 several keys at once (KIP-699); v6 share groups (KIP-932).
+"""FindCoordinator v0-6. v1 adds transactions (KIP-98), v4 batched keys (KIP-699), and v6 share groups (KIP-932).
 
-The first look-up of a kind creates its topic. Kafka responds with COORDINATOR_NOT_AVAILABLE, and the client retries;
-klamm waits a moment for the topic, so that the first response has the coordinator.
+The first lookup of each key type creates its internal topic. Kafka responds with COORDINATOR_NOT_AVAILABLE and lets the
+client retry. With `klamm.lenient`, klamm briefly waits for the topic, so that the first response names the coordinator.
 
-Coordinators refuse requests until their partitions are open. librdkafka does not repeat a refused OffsetFetch, so a
-coordinator on this broker is only returned when it is open.
+A coordinator rejects requests until its partitions are open, and librdkafka does not retry a rejected OffsetFetch. So
+if the coordinator is on this broker, the response waits until the partitions are open.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from klamm.server.replication.current_leader import address_of
 Coordinator = FindCoordinatorResponse.Coordinator
 
 _TOPICS: Final = {0: "__consumer_offsets", 1: "__transaction_state", 2: "__share_group_state"}
-"""Key type -> the topic whose partition leaders are the coordinators."""
+"""For each key type, the internal topic whose partition leaders are the coordinators."""
 _GROUP: Final = 0
 _SHARE: Final = 2
 _SHARE_SINCE: Final = 6
 _BATCH_SINCE: Final = 4
 _SHARE_KEY: Final = re.compile(r".+:[A-Za-z0-9_-]{22}:\d+", re.DOTALL)
-"""Group id, topic id and partition."""
+"""The format of a share coordinator key: group id, topic id and partition."""
 
 
 def handle(broker: Broker, context: RequestContext, request: FindCoordinatorRequest) -> Work[FindCoordinatorResponse]:
@@ -55,7 +55,7 @@ def handle(broker: Broker, context: RequestContext, request: FindCoordinatorRequ
 
 
 def _is_opening(broker: Broker, image: MetadataImage, topic: str) -> bool:
-    """Whether this broker becomes the leader of a partition, but does not lead it yet."""
+    """Return whether the metadata makes this broker the leader of a partition that it has not opened yet."""
     partitions = _partitions_of(image, topic).items()
     return any(one.leader == broker.node_id and not broker.replicas.leads(topic, index) for index, one in partitions)
 
@@ -71,7 +71,7 @@ def _find_all(
         elif not partitions:
             found.append(_none(key, errors.COORDINATOR_NOT_AVAILABLE))
         else:
-            # The coordinator keeps the partition of a key, also if the topic gets more partitions.
+            # Ask the coordinator, because a key keeps its partition even if the topic gets more partitions.
             if key_type == _SHARE:
                 index = partition_for(key, len(partitions))
             else:

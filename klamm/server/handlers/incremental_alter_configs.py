@@ -1,6 +1,6 @@
-"""IncrementalAlterConfigs v0-1: set, delete, append to or subtract from single settings (KIP-339).
+"""IncrementalAlterConfigs v0-1 (KIP-339): set, delete, append to or subtract from individual settings.
 
-The controller decides. This broker first checks what only a broker can, and changes the levels of its loggers itself.
+This broker validates broker settings first, and the controller applies the change. Log levels are changed locally.
 """
 
 from __future__ import annotations

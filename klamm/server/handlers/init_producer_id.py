@@ -1,7 +1,7 @@
-"""InitProducerId v0-5: a producer id for an idempotent or transactional producer.
+"""InitProducerId v0-5: assign a producer id to an idempotent or transactional producer.
 
-v3 lets a producer bring its id and epoch (KIP-360); v4 PRODUCER_FENCED (KIP-588); v5 goes with transaction.version 2
-(KIP-890). The unstable v6 has two-phase commit (KIP-939).
+v3 lets a producer send its current id and epoch (KIP-360). v4 adds PRODUCER_FENCED (KIP-588). v5 goes with
+transaction.version 2 (KIP-890). The unstable v6 adds two-phase commit (KIP-939).
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def _nothing() -> None:
 
 
 def _new(broker: Broker) -> InitializedProducer:
-    """As in Kafka, the id and epoch of an idempotent producer are ignored: it gets a new id with epoch 0."""
+    """Allocate a new id with epoch 0. As in Kafka, an idempotent producer's current id and epoch are ignored."""
     try:
         return InitializedProducer(errors.NONE, ProducerEpoch(broker.producer_ids.next(), 0))
     except KafkaError as error:

@@ -1,4 +1,4 @@
-"""LeaveGroup v0-5: v3 several members, static ones by instance id (KIP-345); v5 reasons (KIP-800)."""
+"""LeaveGroup v0-5. v3 removes several members, static ones by instance id (KIP-345). v5 adds reasons (KIP-800)."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ def handle(
 
 
 def _of_one_member(response: LeaveGroupResponse) -> LeaveGroupResponse:
-    """Before version 3 the one member's error is the response's."""
+    """Convert a response for versions before 3, which report the single member's error at the top level."""
     code = response.error_code or next((m.error_code for m in response.members), 0)
     return LeaveGroupResponse(error_code=code)

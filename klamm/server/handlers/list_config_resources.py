@@ -1,6 +1,7 @@
-"""ListConfigResources v0-1 (KIP-1142): the resources that have, or may have, settings.
+"""ListConfigResources v0-1 (KIP-1142): list the resources that have or can have settings.
 
-v0 lists client metrics subscriptions alone (it was ListClientMetricsResources, KIP-1000); v1 takes the types to list.
+v0 was called ListClientMetricsResources (KIP-1000) and lists only client metrics subscriptions. v1 takes the resource
+types to list.
 """
 
 from __future__ import annotations

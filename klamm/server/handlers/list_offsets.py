@@ -1,8 +1,8 @@
-"""ListOffsets v1-11: offsets by timestamp, and the special ones.
+"""ListOffsets v1-11: look up offsets by timestamp, or special offsets such as earliest and latest.
 
-v2 isolation level (KIP-98), v4 leader epochs (KIP-320), v7 max timestamp (KIP-734), v8 local log start (KIP-405),
-v9 last tiered offset (KIP-1005), v10 a timeout for remote look-ups (KIP-1075), v11 earliest pending upload
-(KIP-1023).
+v2 adds the isolation level (KIP-98), v4 leader epochs (KIP-320), v7 the max timestamp (KIP-734), v8 the local log start
+offset (KIP-405), v9 the last tiered offset (KIP-1005), v10 a timeout for remote lookups (KIP-1075), and v11 the
+earliest pending upload (KIP-1023).
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
 
 
 def _replica(broker: Broker, request: ListOffsetsRequest, topic: str, index: int, leader_epoch: int) -> Replica:
-    """The leader, and for debuggers any replica. Raises KafkaError."""
+    """Return the leader replica, or any local replica for the debugging replica id (-2). Raises KafkaError."""
     if request.replica_id != _DEBUGGER:
         return broker.replicas.at_epoch(topic, index, leader_epoch)
     replica = broker.replicas.readable(topic, index)
@@ -76,17 +76,18 @@ def _replica(broker: Broker, request: ListOffsetsRequest, topic: str, index: int
 
 
 def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
-    """The latest offset: for consumers by their isolation level, for followers and debuggers the end of the log."""
+    """Return the latest offset. For consumers it depends on the isolation level; others get the log end offset."""
     if request.replica_id != _CONSUMER:
         return partition.log.log_end_offset
     return partition.visible_end(request.isolation_level)
 
 
 def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_lenient: bool) -> tuple[int, int, int]:
-    """(timestamp, offset, leader epoch) for a requested timestamp; -1 each if there is none.
+    """Return (timestamp, offset, leader epoch) for a requested timestamp, or -1 for each if there is no match.
 
-    Without tiered storage the local log start is the log start, and no segment is or will be uploaded. Raises
-    KafkaError while a new leader does not know which records of older epochs are committed: its offset could go back.
+    There is no tiered storage, so the local log start offset equals the log start offset, and no segment is ever
+    uploaded. Raises KafkaError while a new leader does not yet know which records of older epochs are committed,
+    because the offset could otherwise go backwards.
     """
     log = partition.log
     is_behind = isinstance(partition, Partition) and partition.is_behind_its_epoch(end)
@@ -111,5 +112,5 @@ def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_leni
 
 
 def _not_available(version: int) -> KafkaError:
-    """KIP-207."""
+    """Return the error for a new leader whose high watermark has not caught up yet (KIP-207)."""
     return KafkaError(errors.OFFSET_NOT_AVAILABLE if version >= 5 else errors.LEADER_NOT_AVAILABLE)

@@ -1,8 +1,8 @@
-"""Metadata v0-13: brokers, topics and leaders. Creates requested topics if that is allowed.
+"""Metadata v0-13: return brokers, topics and leaders, and auto-create requested topics if that is allowed.
 
-v0 takes an empty list for all topics, v1 null; v4 may forbid auto-creation; v5 offline replicas; v7 leader epochs
-(KIP-320); v8 authorized operations (KIP-430); v10 topic ids, v12 look-up by them (KIP-516); v13
-REBOOTSTRAP_REQUIRED (KIP-1102).
+All topics are requested with an empty list in v0, and with null from v1. v4 can forbid auto-creation. v5 adds offline
+replicas, v7 leader epochs (KIP-320), v8 authorized operations (KIP-430), v10 topic ids, v12 lookup by id (KIP-516), and
+v13 REBOOTSTRAP_REQUIRED (KIP-1102).
 
 Topics are encoded once per version and listener, and cached until the topic or the brokers change.
 """
@@ -43,7 +43,7 @@ _CACHE_TOPICS_MAX = 20000
 TOPICS_PER_STEP = 64
 PARTITIONS_PER_STEP = 64
 _SHOWN = slice(PartitionRegistration._fields.index("partition_epoch"))
-"""The fields that clients see; the partition epoch and the ELR follow."""
+"""The fields of a PartitionRegistration that Metadata responses depend on. The partition epoch and ELR come after."""
 _INDEX = struct.Struct(">i").pack
 _INDEX_AT = 2  # after the error code, in every version
 
@@ -70,7 +70,7 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
                 from klamm.server.new_topics import served
 
                 yield from served(broker, {name: 1 for name in missing if name in image.topics.by_name})
-    # If there is a topic id, names are ignored. Each topic is in the response once.
+    # If any topic is requested by id, names are ignored. Each topic appears once in the response.
     requested = [a for a in requested if a.topic_id != ZERO] or requested
     found: dict[tuple[str | None, bytes], TopicImage | Topic] = {}
     for number, one in enumerate(requested, 1):
@@ -84,7 +84,7 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
 
 
 def _to_create(image: MetadataImage, requested: list[RequestedTopic]) -> Work[list[str]]:
-    """The names in the request that do not exist and may be created."""
+    """Return the requested topic names that are valid but do not exist."""
     known = image.topics.by_name
     missing: dict[str, None] = {}
     for number, topic in enumerate(requested, 1):
@@ -106,7 +106,7 @@ def _respond(
     if broker.is_lenient and request.topics and broker.replicas.is_behind(image):
         yield from broker.replicas.leading(image, (topic for topic in found if isinstance(topic, TopicImage)))
     operations = request.include_topic_authorized_operations
-    topics: list[Any] = []  # Topic, or the bytes of one
+    topics: list[Any] = []  # each is a Topic or an encoded Topic
     for number, topic in enumerate(found, 1):
         if isinstance(topic, TopicImage):
             cached = broker.encoded_topics.get((topic.name, version, listener, operations))
@@ -176,9 +176,9 @@ def _describe(topic: TopicImage, cluster: ClusterImage, version: int, listener: 
 
 
 def _encode_partitions(topic: TopicImage, cluster: ClusterImage, version: int, listener: str) -> Work[list[Any]]:
-    """The bytes of each partition, in order.
+    """Return each partition's encoded bytes, in index order.
 
-    Many partitions of a topic differ only in their index: then so do their bytes.
+    Many partitions of a topic differ only in their index, so the rest is encoded once and reused.
     """
     encoded: list[Any] = []
     known: dict[object, tuple[bytes, bytes]] = {}
@@ -202,7 +202,7 @@ def _partition(partition: PartitionRegistration, cluster: ClusterImage, version:
     leader_id = -1 if code else partition.leader
     replicas, isr = list(partition.replicas), list(partition.isr)
     if version == 0:
-        # These clients accept only nodes that are in the list of brokers, and an error if some are missing.
+        # v0 clients accept only replicas that are in the broker list, and expect an error if some are left out.
         alive, alive_isr = on_listener(cluster, replicas, listener), on_listener(cluster, isr, listener)
         if not code and (len(alive) < len(replicas) or len(alive_isr) < len(isr)):
             code = errors.REPLICA_NOT_AVAILABLE

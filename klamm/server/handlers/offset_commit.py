@@ -1,6 +1,7 @@
-"""OffsetCommit v2-10: a retention time up to v4 (KIP-211); v6 leader epoch (KIP-320); v7 static members (KIP-345).
+"""OffsetCommit v2-10: commit a group's offsets.
 
-v9 the consumer group protocol, and GROUP_ID_NOT_FOUND (KIP-848); v10 topic ids in place of names (KIP-848).
+Versions up to 4 have a retention time (KIP-211). v6 adds the leader epoch (KIP-320), and v7 static members (KIP-345).
+v9 adds the consumer group protocol and GROUP_ID_NOT_FOUND, and v10 replaces topic names with ids (KIP-848).
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ def handle(
 
 
 def _identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
-    """Give the topics both name and id. False if that takes more than a step, or a partition does not exist."""
+    """Fill in each topic's name and id. Return False if the request is large or has a partition that does not exist."""
     room = _PARTITIONS_AT_ONCE
     for requested in request.topics:
         found = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
@@ -89,7 +90,7 @@ def commit_existing(
 
 
 def _failed(requested: RequestedTopic, found: TopicImage | None, unknown_code: int) -> Work[ResponseTopic]:
-    """The partitions of one topic that do not exist."""
+    """Return error entries for the requested partitions of one topic that do not exist."""
     known = () if found is None else found.partitions
     code = unknown_code if found is None else errors.UNKNOWN_TOPIC_OR_PARTITION
     partitions = []
@@ -106,7 +107,10 @@ def _failed(requested: RequestedTopic, found: TopicImage | None, unknown_code: i
 
 
 def _merged(response: OffsetCommitResponse, refused: list[ResponseTopic]) -> OffsetCommitResponse:
-    """Each topic once, what was refused in front; where nothing was refused Kafka leaves repeated topics apart."""
+    """Merge the rejected partitions into the response, listing each topic once and rejected ones first.
+
+    If nothing was rejected, repeated topics stay separate, as in Kafka.
+    """
     if not refused:
         return response
     by_name = {topic.name: topic for topic in refused}

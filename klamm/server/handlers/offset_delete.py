@@ -1,4 +1,4 @@
-"""OffsetDelete v0 (KIP-496): delete offsets of topics that a group does not read any more."""
+"""OffsetDelete v0 (KIP-496): delete a group's offsets for topics that it no longer subscribes to."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def handle(
 
 
 def _merged(response: OffsetDeleteResponse, refused: list[ResponseTopic]) -> OffsetDeleteResponse:
-    """Each topic once, what was refused in front; the group's own error leaves no room for those of partitions."""
+    """Merge the rejected partitions into the response, ahead of the others. A group-level error leaves them out."""
     if response.error_code:
         return response
     by_name = {topic.name: topic for topic in refused}

@@ -1,6 +1,8 @@
-"""OffsetFetch v1-10: v2 null topics for all, top-level error; v5 leader epoch (KIP-320); v7 require_stable (KIP-447).
+"""OffsetFetch v1-10: return a group's committed offsets.
 
-v8 several groups (KIP-709); v9 the requesting member (KIP-848); v10 topic ids in place of names (KIP-848).
+v2 adds a top-level error, and null topics to mean all topics. v5 adds the leader epoch (KIP-320), v7 require_stable
+(KIP-447), and v8 several groups (KIP-709). v9 identifies the requesting member, and v10 replaces topic names with ids
+(KIP-848).
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ def handle(broker: Broker, context: RequestContext, request: OffsetFetchRequest)
             unknown[number] = yield from _find_names(topics, group)
         elif version >= _GROUPS_SINCE:
             yield from _find_ids(topics, group)
-    # All begin together, as each may have to wait for earlier commits.
+    # Start all lookups before waiting for any, because each may have to wait for earlier commits.
     begun = [
         broker.groups.offsets(
             OffsetReader(group.group_id, group.member_id, group.member_epoch),
@@ -72,7 +74,7 @@ def _find_ids(topics: TopicsImage, group: RequestedGroup) -> Work[None]:
 
 
 def _find_names(topics: TopicsImage, group: RequestedGroup) -> Work[list[Topic]]:
-    """Ids become names for the coordinator. Returns UNKNOWN_TOPIC_ID for what has no name, and leaves it out."""
+    """Fill in topic names from ids for the coordinator. Unknown ids are removed and returned as error entries."""
     known, unknown = [], []
     for part in in_parts(group.topics or (), TOPICS_PER_STEP):
         for topic in part:
@@ -99,7 +101,7 @@ def _unknown(topic: RequestedTopic) -> Work[Topic]:
 
 
 def _add_ids(topics: TopicsImage, group: Group) -> None:
-    """All offsets of a group, by id: those of topics that are gone have none and are left out."""
+    """Fill in topic ids in a response with all of a group's offsets. Deleted topics have no id and are left out."""
     found = []
     for topic in group.topics:
         known = topics.by_name.get(topic.name)
@@ -121,7 +123,7 @@ def _one_group(request: OffsetFetchRequest) -> RequestedGroup:
 
 def _old_form(version: int, requested: RequestedGroup, group: Group) -> OffsetFetchResponse:
     if group.error_code and version < _TOP_LEVEL_ERROR_SINCE:
-        # Version 1 has no place for it but the partitions of the request.
+        # Version 1 has no top-level error, so report it on each requested partition.
         topics = [
             Topic(name=t.name, partitions=[no_offset(i, group.error_code) for i in t.partition_indexes])
             for t in requested.topics or ()

@@ -1,6 +1,4 @@
-"""OffsetForLeaderEpoch v2-4: the end of a leader epoch, by which consumers detect truncation
-(KIP-320).
-"""
+"""OffsetForLeaderEpoch v2-4 (KIP-320): return a leader epoch's end offset, with which consumers detect truncation."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
 """Produce v3-13: append record batches.
 
-v3 brought transactional ids (KIP-98), v7 zstd (KIP-110), v8 record errors and messages (KIP-467), v9 is flexible,
-v10 names the current leader (KIP-951), v11 can respond with TRANSACTION_ABORTABLE and v12 adds partitions to the
-transaction (KIP-890), v13 names topics by id (KIP-516).
+v3 adds transactional ids (KIP-98), v7 zstd (KIP-110), and v8 record errors and messages (KIP-467). v9 is flexible. v10
+names the current leader (KIP-951). v11 can return TRANSACTION_ABORTABLE, and v12 adds partitions to the transaction
+(KIP-890). v13 identifies topics by id (KIP-516).
 
-A request with acks=0 has no response; if it fails, the connection is closed, so that its client learns of it.
+A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
-A request for one topic is decoded and handled without an object for each of its parts (`read_small`). Native code
-serves most requests before they get here (`network/produce_shortcut.py`).
+There are three paths. Native code serves most requests before they get here (`network/produce_shortcut.py`).
+`read_small` and `handle_small` serve single-topic requests without building message objects. `handle` serves the rest.
 """
 
 from __future__ import annotations
@@ -47,12 +47,13 @@ def handle(
     broker: Broker, context: RequestContext, request: ProduceRequest
 ) -> ProduceResponse | Reply[Message | None] | Work[ProduceResponse | Reply[Message | None] | None] | None:
     work = _in_steps(broker, context, request)
-    # A frame in the scratch buffer is valid only until this returns, and no later one may overtake it.
+    # A small frame may be in the shared scratch buffer, which is valid only until this returns. So finish it now, which
+    # also keeps later requests from overtaking it.
     return work if _size_at_least(request) > SCRATCH_BYTES else do_at_once(work)
 
 
 def _size_at_least(request: ProduceRequest) -> int:
-    """A lower limit of the size: each partition has at least 6 bytes besides its records."""
+    """Return a lower bound for the request's size. Each partition takes at least 6 bytes besides its records."""
     size = 0
     for topic in request.topic_data:
         size += 6 * len(topic.partition_data)
@@ -67,10 +68,10 @@ def _in_steps(
 ) -> Work[ProduceResponse | Reply[Message | None] | None]:
     version, acks = context.api_version, request.acks
     named: dict[tuple[str, bytes], dict[int, Requested]] = {}
-    """Each topic and partition once: the last records of a partition count."""
+    """The partitions by topic, without duplicates. If a partition is listed twice, its last records win."""
     attributes = set()
     producers: set[tuple[int, int]] = set()
-    """Id and epoch of those that write in transactions."""
+    """The (id, epoch) of the producers of transactional batches."""
     looked_at, appended_to = Pace(256), Pace(8)
     for topic in request.topic_data:
         partitions = named.setdefault((topic.name, topic.topic_id), {})
@@ -113,7 +114,7 @@ def _in_steps(
 
 
 def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: set[int]) -> int:
-    """The error of the whole request, or NONE."""
+    """Return the error code that fails the whole request, or NONE."""
     if version < _ZSTD_SINCE and any(bits & records.COMPRESSION_MASK == compression.ZSTD for bits in attributes):
         return errors.UNSUPPORTED_COMPRESSION_TYPE
     if transactional_id is None and any(bits & records.TRANSACTIONAL for bits in attributes):
@@ -122,35 +123,36 @@ def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: 
 
 
 def _operation(version: int) -> Operation:
-    """What the leader requests of the transaction's coordinator before the first batch."""
+    """Return what the leader must ask the transaction coordinator to do before it appends the first batch."""
     if version >= _ADDS_SINCE:
         return Operation.ADD
     return Operation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else Operation.VERIFY
 
 
 def _attributes(batches: records.RecordBytes | None) -> int:
-    """The attributes of the first batch; 0 if its format is not version 2."""
+    """Return the low byte of the first batch's attributes, or 0 if the batch is not in format version 2."""
     if batches is None or len(batches) < records.HEADER_SIZE or batches[records.MAGIC_AT] != records.MAGIC:
         return 0
     return batches[records.ATTRIBUTES_AT + 1]
 
 
 _HEAD: Final = struct.Struct(">BhiBB").unpack_from
-"""The length of the transactional id, acks, the timeout, the number of topics, and the length of a name."""
+"""Unpacks the transactional id's length, acks, the timeout, the topic count, and the first topic name's length."""
 _OLD_HEAD: Final = struct.Struct(">hhiih").unpack_from
-_PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and two bytes that begin with the batch's length
+_PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and the first two bytes of the varint batch length
 _OLD_PARTITION: Final = struct.Struct(">ii").unpack_from
 _RESULT: Final = struct.Struct(">i2xqqq6s").pack
 _RESULT_FORMS: Final = [(22, b"")] * 5 + [(30, b"")] * 3 + [(36, b"\0\0\0\0\xff\xff")] + [(33, b"\1")] * 5
-"""By version: how much of `_RESULT` it has, and the bytes for no record errors and no message."""
+"""For each version, how many bytes of `_RESULT` it uses, and its encoding of "no record errors, no message"."""
 
 Small = tuple[str | bytes, bytes, int, int, dict[int, memoryview]]
-"""The name or id of the topic, the bytes with which the response begins, acks, the timeout, and batches by index."""
+"""A parsed small request: topic name or id, the first bytes of the response, acks, timeout, and batches by partition.
+"""
 Outcome = Appended | Reply[Appended] | KafkaError
 
 
 def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """A valid request for one topic, without a transaction; else None."""
+    """Parse a valid, non-transactional request for a single topic. Return None for any other request."""
     try:
         small = _read_old(frame, body_at) if version < _FLEXIBLE_SINCE else _read_flexible(frame, body_at, version)
     except (struct.error, IndexError, UnicodeDecodeError):
@@ -168,7 +170,7 @@ def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
 
 
 def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Lengths of one byte are enough here, but for those of batches."""
+    """Parse a flexible-version request. Return None if a length other than a batch's needs more than one byte."""
     transactional, acks, timeout_ms, topics, name_size = _HEAD(frame, body_at)
     has_id = version >= _IDS_SINCE
     if transactional or topics != 2 or not (has_id or 0 < name_size < 128):
@@ -217,7 +219,7 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
 def handle_small(
     broker: Broker, context: RequestContext, small: Small
 ) -> ProduceResponse | bytes | Reply[Message | None] | None:
-    """Returns the same response as `handle`."""
+    """Serve a request from `read_small`. The response is the same as from `handle`, but usually already encoded."""
     topic, encoded, acks, _, batches = small
     version, now_ms = context.api_version, broker.kafka_clock.time_ms()
     find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
@@ -238,14 +240,14 @@ def handle_small(
             is_done = False
     if not is_done:
         return _respond_to_small(broker, context, small, outcomes)
-    # The throttle time; flexible versions have no tagged fields before it and after it.
+    # Append a zero throttle time. Flexible versions also need empty tagged fields before and after it.
     return encoded + (b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0") if acks else None
 
 
 def _respond_to_small(
     broker: Broker, context: RequestContext, small: Small, outcomes: list[tuple[int, Partition | None, Outcome]]
 ) -> ProduceResponse | Reply[Message | None] | None:
-    """The response has an error, or has to wait."""
+    """Build the response to a small request that has an error or has to wait."""
     topic, _, acks, timeout_ms, _ = small
     named = Topic(partition_responses=[])
     if isinstance(topic, bytes):
@@ -270,7 +272,7 @@ def _append(
     now_ms: int,
     transaction: tuple[str, Operation] | None,
 ) -> tuple[Partition | None, Outcome]:
-    """Append one partition's batches. `transaction`: the transactional id and what its coordinator is asked for."""
+    """Append one partition's batches. `transaction` is the transactional id and the operation for its coordinator."""
     partition = None
     try:
         replicas = broker.replicas
@@ -282,7 +284,7 @@ def _append(
             raise KafkaError(errors.INVALID_REQUIRED_ACKS)
         if requested.records is None:
             raise NotOneBatch("a partition without records")
-        assert isinstance(requested.records, memoryview)  # a view of the frame, which may be written to
+        assert isinstance(requested.records, memoryview)  # a writable view of the frame
         if transaction is not None and _attributes(requested.records) & records.TRANSACTIONAL:
             return partition, broker.verification.produce(partition, *transaction, requested.records, acks)
         return partition, partition.produce(requested.records, now_ms, acks, broker.runtime)
@@ -291,7 +293,7 @@ def _append(
 
 
 def _without_frames(error: KafkaError) -> KafkaError:
-    """Its tracebacks would keep the request in a reference cycle."""
+    """Strip an error's tracebacks, which would keep the request alive in a reference cycle."""
     error.__context__ = error.__cause__ = None
     return error.with_traceback(None)
 
@@ -299,7 +301,7 @@ def _without_frames(error: KafkaError) -> KafkaError:
 def _settle(
     result: Result, partition: Partition | None, outcome: Outcome, acks: int
 ) -> tuple[Partition, Appended | Reply[Appended]] | None:
-    """Fill in the result of a partition; returns what the response must wait for, if anything."""
+    """Fill in a partition's result. Return what the response must wait for, or None."""
     if isinstance(outcome, KafkaError):
         refuse(result, outcome, partition)
         return None
@@ -311,7 +313,7 @@ def _settle(
 
 
 def _pending(broker: Broker, context: RequestContext, acks: int, topics: list[Topic]) -> PendingProduce:
-    """`topics` must have all results when the response is created."""
+    """Create the waiter for a delayed response. `topics` must hold all results by the time it completes."""
     return PendingProduce(acks, lambda: _respond(acks, topics, broker, context), broker.replicas.read_done)
 
 

@@ -1,7 +1,6 @@
-"""Requests between the replicas of the metadata quorum, and changes of its voters: KIP-595, 630, 853, 996.
+"""The handler for Raft requests between metadata replicas, and for voter changes (KIP-595, 630, 853, 996).
 
-Fetch is one of them: a controller's listener has one log to fetch. The leader's address is in the response from the
-first version with a field for it.
+It also handles Fetch on a controller listener, where the metadata log is the only log to fetch.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _ENDPOINTS_SINCE: Final = {
     apis.FETCH_SNAPSHOT: 1,
     apis.FETCH: 17,
 }
-"""API -> the first version whose response has the leader's address (KIP-853; Fetch has had a field for it since 16)."""
+"""For each API, the first version whose response gets the leader's address (KIP-853). Fetch has the field from v16."""
 
 
 def handle(broker: Broker, context: RequestContext, request: Message) -> Reply[Message]:

@@ -1,4 +1,4 @@
-"""RenewDelegationToken v1-2: lets a token expire later."""
+"""RenewDelegationToken v1-2: extend a token's expiry time."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""SaslHandshake v0-1 on a listener without SASL: always ILLEGAL_SASL_STATE, as on a plaintext listener of
-Kafka.
-"""
+"""SaslHandshake v0-1 on a listener without SASL. As in Kafka, the response is always ILLEGAL_SASL_STATE."""
 
 from __future__ import annotations
 

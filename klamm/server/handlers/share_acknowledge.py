@@ -1,4 +1,4 @@
-"""ShareAcknowledge v1-2 (KIP-932): acknowledge records, or end the share session. v2 renewed locks (KIP-1222)."""
+"""ShareAcknowledge v1-2 (KIP-932): acknowledge records or close the share session. v2 can renew locks (KIP-1222)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""ShareFetch v1-2 (KIP-932): acquire records for a member of a share group, and acknowledge earlier ones.
+"""ShareFetch v1-2 (KIP-932): acquire records for a share group member, and acknowledge earlier ones.
 
-v2 strict limits for the number of records (KIP-1206), and renewed locks (KIP-1222).
+v2 adds a strict limit on the number of records (KIP-1206), and can renew locks (KIP-1222).
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def handle(
 
 
 def _remove_refused(broker: Broker, context: RequestContext, session: ShareSession) -> dict[PartitionId, KafkaError]:
-    """The partitions that the client may not read any more: earlier requests of the session have named them."""
+    """Remove partitions from the session that the client is no longer authorized to read, and return their errors."""
     if authorizer_of(broker) is None:
         return {}
     by_id = broker.metadata.image.topics.by_id
@@ -125,7 +125,7 @@ def _response(
 
 
 def _new(session: ShareSession) -> list[PartitionId]:
-    """The partitions that no response of the session has contained."""
+    """Return the partitions that no response in this session has included yet, and mark them as included."""
     new = [key for key, is_new in session.partitions.items() if is_new]
     session.partitions.update(dict.fromkeys(new, False))
     return new

@@ -1,6 +1,6 @@
-"""StreamsGroupDescribe v0-1 (KIP-1071): v1 the assignor, and the description of the topology (KIP-1331).
+"""StreamsGroupDescribe v0-1 (KIP-1071). v1 adds the assignor and the topology description (KIP-1331).
 
-Only a plugin of Kafka stores descriptions, so there is none.
+Kafka stores topology descriptions only through a plugin, so klamm never has one.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from klamm.server.broker import Broker
 from klamm.server.described_groups import describe
 
 _NOT_STORED: Final = 1
-"""The status of a description."""
+"""The topology description status that means "not stored"."""
 
 
 def handle(

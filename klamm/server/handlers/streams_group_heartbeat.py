@@ -1,6 +1,6 @@
-"""StreamsGroupHeartbeat v0-1 (KIP-1071): v1 can request a description of the topology (KIP-1331).
+"""StreamsGroupHeartbeat v0-1 (KIP-1071). v1 can ask the client for a topology description (KIP-1331).
 
-The broker creates the internal topics that the application lacks. Until they exist the response names them.
+The broker creates the application's missing internal topics. Until they exist, the response lists them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def handle(
 
 
 def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> None:
-    """Whether the client may use all topics of its topology. Raises KafkaError."""
+    """Raise KafkaError if the topology uses an internal or invalid topic, or one that the client may not describe."""
     if request.topology is None:
         return
     names: dict[str, None] = {}
@@ -52,7 +52,7 @@ def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroup
 
 
 def _create_missing(broker: Broker, context: RequestContext, result: StreamsResult) -> StreamsGroupHeartbeatResponse:
-    """Create internal topics, and add to the status why that is not possible."""
+    """Start creating the missing internal topics. If that is denied or has failed, add the reason to the status."""
     response, names = result.response, [topic.name for topic in result.missing]
     if not names:
         return response

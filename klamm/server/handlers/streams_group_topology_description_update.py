@@ -1,6 +1,7 @@
 """StreamsGroupTopologyDescriptionUpdate v0 (KIP-1331).
 
-Descriptions are stored by a plugin of Kafka, a Java class. A broker without one refuses them, and does not request any.
+Kafka stores descriptions through a Java plugin. Like a Kafka broker without one, klamm rejects them and never asks for
+them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""TxnOffsetCommit v0-6 (KIP-98): v2 leader epoch (KIP-320); v3 the member, to fence old ones (KIP-447).
+"""TxnOffsetCommit v0-6 (KIP-98): commit offsets that stay pending until the transaction ends.
 
-v4 can respond with TRANSACTION_ABORTABLE, v5 adds the group to the transaction (KIP-890), v6 has topic ids in place of
-names. The offsets are pending until the transaction ends.
+v2 adds the leader epoch (KIP-320). v3 identifies the member, to fence old ones (KIP-447). v4 can return
+TRANSACTION_ABORTABLE, and v5 adds the group to the transaction (KIP-890). v6 replaces topic names with ids.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def handle(broker: Broker, context: RequestContext, request: TxnOffsetCommitRequ
 
 
 def _verify(broker: Broker, version: int, request: TxnOffsetCommitRequest) -> Work[int]:
-    """Let the transaction begin in the group's partition of `__consumer_offsets`. Returns an error code."""
+    """Verify or add the group's `__consumer_offsets` partition in the transaction. Return an error code."""
     if not request.group_id:
         return errors.INVALID_GROUP_ID
     try:
@@ -71,7 +71,7 @@ def _operation(version: int) -> Operation:
 
 
 def _as_offset_commit(request: TxnOffsetCommitRequest) -> Work[OffsetCommitRequest]:
-    """The same offsets in the form of OffsetCommit."""
+    """Convert the request to an OffsetCommit request with the same offsets."""
     row, pace, topics = OffsetCommitRequest.OffsetCommitRequestTopic, Pace(256), []
     for topic in request.topics:
         partitions = []
@@ -103,7 +103,7 @@ def _response(version: int, response: OffsetCommitResponse) -> Work[TxnOffsetCom
         for partition in topic.partitions:
             code = partition.error_code
             if code == errors.COORDINATOR_LOAD_IN_PROGRESS and version < _LOADING_SINCE:
-                code = errors.COORDINATOR_NOT_AVAILABLE  # old producers fail on the other one
+                code = errors.COORDINATOR_NOT_AVAILABLE  # old producers treat the other code as fatal
             partitions.append(
                 Topic.TxnOffsetCommitResponsePartition(partition_index=partition.partition_index, error_code=code)
             )

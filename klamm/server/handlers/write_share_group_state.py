@@ -1,4 +1,4 @@
-"""WriteShareGroupState v0-1 (KIP-932): v1 the number of delivered records (KIP-1226)."""
+"""WriteShareGroupState v0-1 (KIP-932). v1 adds the number of delivered records (KIP-1226)."""
 
 from __future__ import annotations
 

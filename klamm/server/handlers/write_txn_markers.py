@@ -31,7 +31,7 @@ Marker = WriteTxnMarkersRequest.WritableTxnMarker
 Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
 Topic = Result.WritableTxnMarkerTopicResult
 Codes = dict[tuple[str, int], int | Reply[int]]
-"""Topic and partition -> error code."""
+"""Error codes by (topic, partition)."""
 
 _NOT_COORDINATOR: Final = frozenset(
     {errors.COORDINATOR_NOT_AVAILABLE, errors.COORDINATOR_LOAD_IN_PROGRESS, errors.NOT_COORDINATOR}
@@ -40,7 +40,7 @@ _NOT_COORDINATOR: Final = frozenset(
 
 def handle(broker: Broker, context: RequestContext, request: WriteTxnMarkersRequest) -> Work[WriteTxnMarkersResponse]:
     results: dict[int, Codes] = {}
-    """By producer id."""
+    """The error codes for each producer id."""
     pace = Pace()
     for marker in request.markers:
         codes: Codes = {}
@@ -67,7 +67,7 @@ def _write(broker: Broker, marker: Marker, topic: str, index: int) -> int | Repl
     try:
         broker.replicas.readable(topic, index)
     except KafkaError:
-        return errors.UNKNOWN_TOPIC_OR_PARTITION  # as in Kafka, also without a replica here
+        return errors.UNKNOWN_TOPIC_OR_PARTITION  # as in Kafka, even if it exists on other brokers
     if marker.producer_id < 0 or marker.producer_epoch < 0:
         return errors.INVALID_PRODUCER_EPOCH
     producer = Producer(marker.producer_id, marker.producer_epoch)
@@ -89,12 +89,12 @@ def _write(broker: Broker, marker: Marker, topic: str, index: int) -> int | Repl
 
 
 def _leader_code(code: int) -> int:
-    """Transaction coordinators look for the leader again, and know no group coordinator."""
+    """Translate group coordinator errors to NOT_LEADER_OR_FOLLOWER, which makes the transaction coordinator retry."""
     return errors.NOT_LEADER_OR_FOLLOWER if code in _NOT_COORDINATOR else code
 
 
 def _replicated(partition: Partition, appended: Appended) -> Reply[int]:
-    """Resolves with an error code when the marker is written and replicated."""
+    """Return a reply that resolves with an error code once the marker is written and replicated."""
     reply: Reply[int] = Reply()
 
     def written(error: Exception | None) -> None:

@@ -1,12 +1,12 @@
-"""Notices clients that learn the address of this node and never connect to it.
+"""Warns about clients that look up this node's advertised address but never connect to it.
 
-That is the sign of a mapped port or of a host name that they cannot resolve. Real clients then look the address up
-again and again, some with a new connection each time, while a working client continues with requests of other APIs.
-Health checks do not count: they ask less often, for all topics, or without ApiVersions. A client that gives up after
-one look-up, as those of Python do, looks like one.
+That points to a mapped port, or to a host name that the client cannot resolve. Such a client repeats the lookup,
+sometimes on a new connection each time, whereas a working client goes on to other APIs. Health checks do not trigger
+the warning, because they ask less often, ask for all topics, or skip ApiVersions. A client that gives up after one
+lookup, as Python clients do, cannot be told from a health check.
 
-Clients behave alike while the leader of one of their partitions is dead. So nothing counts while a broker is fenced,
-and with several brokers the look-ups must outlast the time that the controller needs to fence one.
+Clients behave the same way while one of their partition leaders is down. So lookups do not count while a broker is
+fenced, and with several brokers they must go on for longer than the controller needs to fence one.
 """
 
 from __future__ import annotations
@@ -37,39 +37,39 @@ LOOKUPS: Final = frozenset(
         apis.SASL_AUTHENTICATE,
     }
 )
-"""APIs that clients use before they know the address, or without it."""
+"""The APIs that clients use before they know the advertised address, or without needing it."""
 
 _FOR_USE: Final = 8
-"""Points for a look-up of given topics or of a coordinator, which clients only need to connect to the node next."""
+"""Points for looking up specific topics or a coordinator, which a client does only in order to connect next."""
 _FOR_BROKERS: Final = 1
-"""Points for a look-up of the brokers alone, which simple health checks ask for as well."""
+"""Points for looking up only the brokers, which simple health checks do too."""
 _POINTS: Final = 50
 _DURATION_MS: Final = 5000
 _WINDOW_MS: Final = 15000
-"""A client gets a hint if it collects the points within the window, but not before the duration is over."""
+"""The warning is logged when a client reaches `_POINTS` within `_WINDOW_MS`, but no sooner than `_DURATION_MS`."""
 _HOSTS_MAX: Final = 1000
-"""If clients on that many hosts connect, the address is right."""
+"""Once clients from this many hosts have connected, the address is assumed to be right."""
 _CLIENTS_MAX: Final = 1000
 
 
 class AddressHint:
-    """Logs one line per address of a listener that its clients do not reach."""
+    """Logs one warning for each advertised address of a listener that clients fail to reach."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._connected: set[str] = set()
-        """Hosts whose clients do more than look-ups."""
+        """The hosts from which a client has sent more than lookups."""
         self._lookups: dict[tuple[str, str | None], tuple[int, float]] = {}
-        """(Host, client id) -> points, and the time of the first look-up."""
+        """The points and the time of the first lookup, by (host, client id)."""
         self._logged: set[str] = set()
 
     def connected(self, client_host: str) -> None:
-        """A client has sent a request that is no look-up."""
+        """Record that a client on this host has sent a request other than a lookup."""
         if len(self._connected) < _HOSTS_MAX:
             self._connected.add(client_host)
 
     def found_topics(self, context: RequestContext, topics: Collection[object]) -> None:
-        """A client has asked for these topics; for none if it only needs the brokers."""
+        """Record a Metadata lookup. `topics` is empty if the client asked only for the brokers."""
         if context.client_host in self._connected or not self._is_due(context, _FOR_USE if topics else _FOR_BROKERS):
             return
         node_id = self._broker.node_id
@@ -82,12 +82,12 @@ class AddressHint:
             self._log(context)
 
     def found_coordinator(self, context: RequestContext, node_id: int) -> None:
-        """A client has learned its coordinator."""
+        """Record a FindCoordinator lookup that returned `node_id`."""
         if node_id == self._broker.node_id and self._is_due(context, _FOR_USE):
             self._log(context)
 
     def _is_due(self, context: RequestContext, points: int) -> bool:
-        """Count a look-up. Whether the client has looked up the address often enough, and for long enough."""
+        """Count a lookup. Return whether the client has now looked up the address often enough and for long enough."""
         if context.client_host in self._connected or len(self._connected) >= _HOSTS_MAX:
             return False
         brokers = self._broker.metadata.image.cluster.brokers

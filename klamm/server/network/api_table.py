@@ -1,7 +1,7 @@
-"""How each API is served: one row for each.
+"""The table of served APIs, with one row per API for its handler, ACL rules and quota.
 
-What the protocol says of an API (key, versions, listeners) is in `klamm/kproto/apis.py`. The authorization rules and
-quotas are those of Kafka, but requests between nodes are never throttled.
+Protocol facts about an API (key, versions, listeners) are in `klamm/kproto/apis.py`. Authorization rules and quotas
+follow Kafka, except that requests between nodes are never throttled.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from klamm.server.security.permissions import Operation, ResourceType
 from klamm.tuples import NamedTuple
 
 SMALL_FRAME_BYTES: Final = 16384
-"""Larger requests are decoded in steps."""
+"""Requests larger than this are decoded in steps, yielding to the event loop in between."""
 
 
 class Responder(Enum):
@@ -33,33 +33,33 @@ class Responder(Enum):
 
 
 class Split(NamedTuple):
-    """A request that lists independent elements: the handler gets a few at a time, and their results are joined."""
+    """Describes how to split a request with independent elements into chunks, and how to join the results."""
 
     elements: str
-    """The array of the request."""
+    """The name of the request's array of elements."""
     results: str
-    """The array of the response."""
+    """The name of the response's array of results."""
     since: int = 0
-    """The first version that has both."""
+    """The first API version that has both arrays."""
     is_distinct: bool = False
-    """An element that is named twice counts once."""
+    """Whether duplicate elements are removed first."""
 
 
 class Row(NamedTuple):
     """How one API is served."""
 
     handler: str
-    """Its module in `server/handlers`."""
+    """The name of the handler's module in `server/handlers`."""
     responder: Responder
     access: Access
     quota: Quota = Quota.REQUEST
     is_pipelined: bool = False
-    """Requests of this API take effect in order without waiting for each other's responses. All others wait."""
+    """Whether requests may start before earlier ones of this API have a response. They still take effect in order."""
     split: Split | None = None
     has_short_responses: bool = False
-    """Responses are no larger than the requests, apart from records."""
+    """Whether responses are no larger than their requests, apart from records."""
     on_controller: Row | None = None
-    """The row of controllers' listeners, where it differs."""
+    """The row to use on controller listeners, if it differs."""
 
 
 _NODE, _CONTROLLER, _QUORUM = Responder
@@ -183,7 +183,7 @@ ROWS: Final[dict[int, Row]] = {
 
 
 def find_row(key: int, listener: int) -> Row | None:
-    """The row of an API on that kind of listener (`apis.BROKER` or `apis.CONTROLLER`); None if it is not served."""
+    """Return an API's row for a listener type (`apis.BROKER` or `apis.CONTROLLER`), or None if it is not served."""
     row = ROWS.get(key)
     if row is None or not APIS[key].listeners & listener:
         return None
@@ -191,5 +191,5 @@ def find_row(key: int, listener: int) -> Row | None:
 
 
 def served_apis(listener: int) -> list[Api]:
-    """The APIs served on that kind of listener, by key."""
+    """Return the APIs served on a listener type, sorted by key."""
     return [APIS[key] for key in sorted(ROWS) if find_row(key, listener) is not None]

@@ -1,8 +1,8 @@
-"""The address at which a client has reached a listener on all interfaces.
+"""Advertises to each client the address at which it reached a listener that is bound to all interfaces.
 
-Such a listener has no single address that suits all clients, so each client learns the one that it has connected to.
-Port mappings of containers are an exception: the container sees a connection from its host to an address that often
-exists only inside. The host itself reaches the mapped port at localhost, which is the registered address.
+Such a listener has no single address that works for all clients. Container port mappings are an exception: the
+container sees its host connect to an address that often exists only inside the container. The host reaches the mapped
+port at localhost, so it gets the registered address, which is localhost.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ _NO_GATEWAY: Final = "0.0.0.0"
 
 
 class ReachedAddresses:
-    """The reached addresses of the clients of one node. `mapped_from`: see `port_mapping_sources`."""
+    """Works out the address to advertise on each connection. `mapped_from` is the result of `port_mapping_sources`."""
 
     def __init__(self, node_id: int, mapped_from: frozenset[str] | None = None) -> None:
         self._node_id, self._mapped_from = node_id, mapped_from
 
     def of(self, transport: asyncio.BaseTransport | None) -> ReachedAddress | None:
-        """The address of a connection on this side; None if clients should get the registered address."""
+        """Return the connection's local address, or None if the client should get the registered address."""
         local = None if transport is None else transport.get_extra_info("sockname")
         if not local:
             return None
@@ -47,16 +47,16 @@ class ReachedAddresses:
 
 
 def _scope(address: tuple[Any, ...]) -> str:
-    """The zone of a link-local IPv6 address, as `%eth0`: without it no client can connect to the address."""
+    """Return the zone of a link-local IPv6 address, such as `%eth0`. Clients cannot connect without it."""
     scope_id = address[3] if len(address) > 3 else 0
     try:
         return f"%{socket.if_indextoname(scope_id)}" if scope_id else ""
-    except OSError:  # the interface has just gone
+    except OSError:  # the interface has just been removed
         return ""
 
 
 def port_mapping_sources(disk: Disk) -> frozenset[str] | None:
-    """The addresses from which the host of this container connects: its default gateways. None: not in a container."""
+    """Return the container's default gateways, from which its host connects, or None outside a container."""
     if not any(map(disk.exists, _CONTAINER_MARKS)):
         return None
     gateways = set()

@@ -1,4 +1,4 @@
-"""Connections to brokers by id, over the listener for brokers."""
+"""Connections to brokers by id, over the inter-broker listener."""
 
 from __future__ import annotations
 
@@ -24,9 +24,10 @@ if TYPE_CHECKING:
 
 
 class BrokerChannels:
-    """`endpoint(broker_id)` returns the current address of a broker in the metadata, None if it is unknown.
+    """Opens connections to brokers by id.
 
-    Requests to `local`, the broker in this process, need no connection.
+    `endpoint(broker_id)` returns a broker's current address from the metadata, or None if it is unknown. Requests to
+    `local`, the broker in this process, are served without a socket.
     """
 
     def __init__(
@@ -41,18 +42,18 @@ class BrokerChannels:
         return self.channels.clock
 
     def local(self, broker_id: int) -> Broker | None:
-        """The broker with that id, if it is the one in this process."""
+        """Return the broker in this process if it has this id, or None."""
         return self._local if self._local is not None and self._local.node_id == broker_id else None
 
     def open(
         self, broker_id: int, client_id: str, request_timeout_ms: float, *, is_negotiating: bool = True
     ) -> BrokerChannel:
-        """A connection of its own, made with the first request."""
+        """Return a new channel to a broker. It connects when the first request is sent."""
         return BrokerChannel(self, broker_id, client_id, request_timeout_ms, is_negotiating)
 
 
 class BrokerChannel:
-    """One connection to one broker. It moves when the broker's address changes."""
+    """A connection to one broker. It reconnects when the broker's address changes."""
 
     def __init__(
         self, brokers: BrokerChannels, broker_id: int, client_id: str, request_timeout_ms: float, is_negotiating: bool
@@ -66,7 +67,7 @@ class BrokerChannel:
         brokers.channels.on_restart[self] = self._restarted
 
     def send(self, request: Message, version: int | None = None) -> Reply[Message]:
-        """Resolves with the response, or with the errors of `Channel` or BROKER_NOT_AVAILABLE."""
+        """Send a request. The reply resolves with the response, a `Channel` error, or BROKER_NOT_AVAILABLE."""
         endpoint, channel = self._brokers.endpoint(self._broker_id), self._channel
         if self._is_closed:
             return _failed(errors.NETWORK_EXCEPTION, "the connection is closed")
@@ -89,7 +90,7 @@ class BrokerChannel:
 
     def _send_here(self, broker: Broker, request: Message, version: int | None) -> Reply[Message]:
         def serve() -> Work[Message]:
-            yield  # the caller may be in the middle of an append
+            yield  # defer, because the caller may be in the middle of an append
             if self._is_closed:
                 raise KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed")
             return (yield from serve_own(broker, self._client_id, request, version))
@@ -102,7 +103,7 @@ class BrokerChannel:
         return limited
 
     def close(self) -> None:
-        """Close the connection for good; requests without a response fail."""
+        """Close the channel permanently. Pending requests fail."""
         self._is_closed = True
         self._brokers.channels.on_restart.pop(self, None)
         if self._channel is not None:
@@ -111,15 +112,17 @@ class BrokerChannel:
             reply.resolve(KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed"))
 
     def _restarted(self, broker_id: int) -> None:
-        """Fail the requests to the former process of the broker."""
+        """Close the connection if this is the broker that restarted, which fails its pending requests."""
         if broker_id == self._broker_id and self._channel is not None:
             channel, self._channel = self._channel, None
             channel.close()
 
 
 class RestartedBrokers(Service):
-    """Closes the connections to brokers that have restarted. Those that lost their power have closed none, and requests
-    without a response hold up others until they time out.
+    """Closes the connections to brokers that have restarted.
+
+    A broker that lost power never closed its connections, and unanswered requests on them would block later ones until
+    they time out.
     """
 
     def __init__(self, channels: Channels) -> None:

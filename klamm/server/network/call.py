@@ -1,7 +1,7 @@
 """The steps of a request: decode, inject faults, authorize, handle or forward, throttle, encode.
 
-Every request can take them: those from a socket (`serve`), those in an envelope, and those of this node itself and of
-its HTTP services, which have no frame (`serve_decoded`). `Dispatcher.serve` has a shortcut with the same results.
+Any request can go through these steps, whether it comes from a socket (`serve`), in an Envelope, or already decoded
+from this node or its HTTP services (`serve_decoded`). `Dispatcher.serve` is a fast path that gives the same results.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ if TYPE_CHECKING:
     from klamm.server.network.routes import HandlerResult
 
 Response = Message | bytes | None
-"""A response, or its encoded body; None if there is none."""
+"""A response, its encoded body, or None for a request that gets no response."""
 
 
 class Call:
-    """One request.
+    """Takes one request through all steps.
 
-    `is_forwarded`: a broker has forwarded it to this controller. NOT_CONTROLLER is then raised, so that the broker
-    sends it to another one.
+    `is_forwarded` means that a broker has forwarded the request to this controller. In that case NOT_CONTROLLER is
+    raised instead of being sent as a response, so that the broker retries with another controller.
     """
 
     __slots__ = (
@@ -83,22 +83,22 @@ class Call:
         self._request_bytes, self._correlation_id, self._is_forwarded = request_bytes, correlation_id, is_forwarded
         self.route, self.context, self.connection = header.route, header.context, connection
         self.request: Message | None = None
-        """None until it is decoded."""
+        """The decoded request, or None until it is decoded."""
         self._fault: InjectedFault | None = None
         self._refused: Sequence[Any] = ()
-        """The results for topics that a quota refuses."""
+        """The results for topics that the controller mutation quota has rejected."""
         self._usage = None if policies.quotas is None else Usage(broker.clock, request_bytes)
         self._observers = policies.observers and [each for each in policies.observers if each.wants(self.context)]
         if self._observers:
             self.began_ms = self.handled_ms = broker.clock.monotonic_ms()
-            """For observers: when the request came, and when the handler was done with it."""
+            """When the request arrived and when its handler finished, for observers."""
             for observer in self._observers:
                 observer.began(self)
 
     def serve(self, handling: HandlerResult) -> Work[Encoded]:
-        """The chunks to send, after `handle` or for the result of the handler.
+        """Complete a request and return the chunks to send. `handling` comes from `handle` or directly from a handler.
 
-        Raises ProtocolError if the connection is to be closed.
+        Raises ProtocolError if the connection must be closed.
         """
         try:
             chunks = yield from self.encode((yield from self.respond(handling)))
@@ -112,9 +112,9 @@ class Call:
                 self._fault.has_struck()
 
     def serve_decoded(self, request: Message, handler: Callable[[Any], HandlerResult] | None = None) -> Work[Message]:
-        """The response to a request without a frame. `handler` gets it in place of the route's.
+        """Serve an already decoded request and return the response. `handler`, if given, replaces the route's handler.
 
-        Raises KafkaError where a client on a socket would get no response.
+        Raises KafkaError in the cases where a client on a socket would get no response.
         """
         self.request = request
         try:
@@ -133,11 +133,14 @@ class Call:
         return (yield from decoded_response(response, self.route, self.context.api_version))
 
     def handle(self, frame: RecordBytes) -> Work[HandlerResult]:
-        """The first steps. The request has taken effect when this returns, but its response may be pending."""
+        """Run the steps up to and including the handler.
+
+        The request has then taken effect, but may lack its response.
+        """
         return self._measured(self._handle(frame))
 
     def respond(self, handling: HandlerResult) -> Work[Response]:
-        """The other steps, but for encoding. Raises ProtocolError if the connection is to be closed."""
+        """Wait for the response and apply throttling. Raises ProtocolError if the connection must be closed."""
         response: Response = None
         try:
             response = self._throttle((yield from self._completed(handling)))
@@ -155,7 +158,10 @@ class Call:
     # -- up to the handler
 
     def _measured(self, work: Work[HandlerResult]) -> Work[HandlerResult]:
-        """The controller measures the requests that are forwarded to it."""
+        """Measure the time of `work` for the request quota.
+
+        Forwarded requests are measured by the controller instead.
+        """
         return work if self._usage is None or self._forwards else self._usage.measured(work)
 
     @property
@@ -215,7 +221,10 @@ class Call:
         return self.connection is None or self.connection.is_open
 
     def _forward(self, frame: bytes) -> Work[Response]:
-        """The response of the active controller, which authorizes the request and counts what it changes."""
+        """Forward the request and return the response.
+
+        The controller does authorization and mutation quota accounting.
+        """
         from klamm.server.network.forwarding import forward_frame
 
         def serve_here() -> Work[Response]:
@@ -226,16 +235,16 @@ class Call:
         try:
             response: Response = yield from forward_frame(self._broker, self.context, frame, serve_here)
         except KafkaError:
-            yield from self._decode(frame)  # the response with the error lists what the request names
+            yield from self._decode(frame)  # the error response must list the request's topics or other items
             raise
-        if self._usage is not None and response is not None:  # it has the controller's throttle time
+        if self._usage is not None and response is not None:  # decode it to read the controller's throttle time
             response = yield from decoded_response(response, self.route, self.context.api_version)
         return response
 
     # -- after the handler
 
     def _completed(self, handling: HandlerResult) -> Work[Response]:
-        """The response once it is there, or the one with the error."""
+        """Wait for the handler's response. If the handler fails, return an error response."""
         version = self.context.api_version
         try:
             response: Any = yield from completed(handling)
@@ -257,7 +266,8 @@ class Call:
             return response
         usage.request, usage.response = self.request, response
         if self._forwards and self.connection is not None:
-            quota = Quota.REQUEST  # the controller has counted the rest, and its throttle time is in the response
+            # The controller has applied the other quotas, and its throttle time is in the response.
+            quota = Quota.REQUEST
         throttle_ms = max(quotas.throttle_ms(quota, self.context, usage), getattr(response, "throttle_time_ms", 0))
         if throttle_ms > 0:
             if isinstance(response, bytes):
@@ -269,7 +279,7 @@ class Call:
         return response
 
     def encode(self, response: Response) -> Work[Encoded]:
-        """The chunks to send; none for a request without a response."""
+        """Encode a response into chunks to send. A request without a response gets no chunks."""
         if response is None:
             return []
         version = self.context.api_version
@@ -279,7 +289,7 @@ class Call:
 
 
 def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BROKER, body_at: int = 0) -> KnownHeader:
-    """The header of a request that does not come from a connection. The request is counted."""
+    """Count a request that does not come from a connection, and return a header for it."""
     route = find_route(context.api_key, kind)
     assert route is not None
     count = broker.request_counts.of(context.api_key, context.api_version, context.client_id)
@@ -288,7 +298,7 @@ def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BRO
 
 
 def serve_own(broker: Broker, client_id: str, request: Message, version: int | None = None) -> Work[Message]:
-    """Serve a request of a broker to itself, by default in the newest version. No policy applies to it."""
+    """Serve a request from this broker to itself, by default in the newest version. No policies apply."""
     api = apis.APIS[request.__schema__.key]
     context = RequestContext(api.key, api.high if version is None else version, client_id, "", "", connection_id=-1)
     header = counted_header(broker, context)
@@ -299,10 +309,10 @@ def serve_own(broker: Broker, client_id: str, request: Message, version: int | N
 def serve_on_controller(
     broker: Broker, request: Message, version: int | None = None, *, is_forwarded: bool = False
 ) -> Message | Reply[Message]:
-    """Serve a request of this node to its own active controller, with the handler of the controller's listener.
+    """Serve a request from this node to its own active controller, using the controller listener's handler.
 
-    The caller has applied the policies, and has counted a client's request. `is_forwarded`: another controller would
-    get the request in an envelope. Raises KafkaError NOT_CONTROLLER, so that the caller tries another controller.
+    The caller has already applied the policies and counted the request. Set `is_forwarded` if a remote controller would
+    get the request in an Envelope. Raises KafkaError (NOT_CONTROLLER), so that the caller tries another controller.
     """
     route = find_route(request.__schema__.key, apis.CONTROLLER)
     if route is None:

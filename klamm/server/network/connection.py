@@ -1,11 +1,15 @@
-"""One client's connection: it receives requests, and sends their responses in the same order.
+"""A client connection, which receives requests and sends their responses in the same order.
 
-All connections of a listener read into one scratch buffer. As in Kafka, a request is served once the earlier ones of
-its connection have their responses, long polls too: it sees their effects, and its response shows no older state than
-theirs. Only Produce does not wait for Produce, so that pipelines stay fast. With `klamm.lenient`, a long poll ends when
-the next request arrives. The rest of a long pipeline is served in later turns of the event loop. All responses of one
-read event are sent in one write. A connection is not read while its peer does not read, while it has too many pending
-requests or no quota left, or while the node lacks memory.
+Ordering: as in Kafka, a request is served only after the earlier ones on its connection have their responses, including
+long polls. So it sees their effects, and its response never shows older state than theirs. The exception is that
+Produce does not wait for an earlier Produce, to keep pipelining fast. With `klamm.lenient`, a long poll ends when the
+next request arrives.
+
+I/O: all connections of a listener read into one scratch buffer. All responses to one read event go out in one write.
+The rest of a long pipeline is served in later event loop iterations.
+
+Backpressure: reading pauses while the peer is not reading responses, too many requests are pending, the client is
+throttled, or the node is short of memory.
 """
 
 from __future__ import annotations
@@ -33,28 +37,28 @@ if TYPE_CHECKING:
     from klamm.server.network.routes import KnownHeader
 
 MAX_IN_FLIGHT: Final = 256
-"""The limit of pending requests of a connection; more stay in the socket."""
+"""The maximum number of pending requests per connection. Further requests stay in the socket."""
 MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
-"""The limit of their size: a client with a long pipeline must not fill the memory while the disk is slow."""
+"""The maximum total size of pending requests, so that a long pipeline cannot fill memory while the disk is slow."""
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
-"""Reasons not to read."""
+"""Bit flags for the reasons why reading is paused."""
 _SHORT_READ_BYTES: Final = 8192
-"""The shortcut serves so many bytes in well under a millisecond."""
+"""The native Produce path serves this many bytes in well under a millisecond."""
 _PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
 class Hooks(Protocol):
-    """What a connection needs of the listener that accepted it."""
+    """The interface that a connection needs from the listener that accepted it."""
 
     request_size_max: int
     memory: RequestMemory
     scratch: memoryview
-    """SCRATCH_BYTES to read into. Each event loop has its own, as it may run on another thread."""
+    """A read buffer of SCRATCH_BYTES. It is not shared between event loops, which may run on different threads."""
     spares: SpareBuffers
 
     def is_turn_over(self) -> bool:
-        """Whether the time for pipelined requests in this turn of the event loop is over."""
+        """Return whether this event loop iteration's time budget for pipelined requests is used up."""
         ...
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
@@ -62,19 +66,19 @@ class Hooks(Protocol):
         ...
 
     def opened(self, connection: Connection) -> bool:
-        """Note a new connection; False refuses it."""
+        """Register a new connection. Return False to reject it."""
         ...
 
     def half_closed(self, connection: Connection) -> None:
-        """The peer sends nothing more, but has requests without a response."""
+        """Called when the peer has shut down its sending side while responses are still pending."""
         ...
 
     def closed(self, connection: Connection, error: Exception | None) -> None:
-        """The connection is closed, or was never made; `error`: the reason, if known."""
+        """Called when the connection has closed or failed to open. `error` is the reason, if known."""
         ...
 
     def read_done(self) -> None:
-        """The responses of a read event are written: requests that wait for its appends can be woken."""
+        """Called after a read event's responses are written, to wake requests that wait for its appends."""
         ...
 
     def fault(self, connection: Connection, error: Exception) -> None:
@@ -83,7 +87,7 @@ class Hooks(Protocol):
 
 
 class _Slot:
-    """The place of a pending request in the order of responses. `api_key`: -1 for none."""
+    """A pending request's position in the response queue. `api_key` is -1 for a placeholder."""
 
     __slots__ = ("api_key", "held_bytes", "response")
 
@@ -94,7 +98,10 @@ class _Slot:
 
 
 def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
-    """Whether a request is a fetch like the pending one. Java's last Fetch, which closes its session, is not."""
+    """Return whether `frame` is another fetch of the pending kind. A Fetch that closes its session does not count.
+
+    The Java client sends such a Fetch last, when it shuts down.
+    """
     if pending_key not in (apis.FETCH, apis.SHARE_FETCH) or int.from_bytes(frame[:2], "big") != pending_key:
         return False
     try:
@@ -103,12 +110,12 @@ def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
         return False
     if pending_key == apis.SHARE_FETCH or version < 7:
         return True
-    at = body_at + (17 if version < 15 else 13)  # the id and the epoch of the session
+    at = body_at + (17 if version < 15 else 13)  # where the session id and epoch are
     return not any(frame[at : at + 4]) or frame[at + 4 : at + 8] != b"\xff\xff\xff\xff"
 
 
 class Connection(Stream):
-    """See the module's docstring."""
+    """The asyncio protocol of one client connection. The module docstring explains ordering and backpressure."""
 
     def __init__(self, hooks: Hooks, connection_id: int) -> None:
         super().__init__()
@@ -117,32 +124,35 @@ class Connection(Stream):
         self.client_host = ""
         self.is_encrypted = False
         self.principal, self.is_token = ANONYMOUS, False
-        """Whose requests these are."""
+        """The authenticated principal, and whether it logged in with a delegation token."""
         self._now = asyncio.get_running_loop().time
         self.active_s = self._now()
-        """When the peer last sent something, or was sent a response that it had waited for."""
+        """When the peer last sent data, or a delayed response last completed."""
         self.moved_ms = 0.0
-        """When `has_moved` was last true; kept by the listener, as is `is_counted`."""
+        """When `has_moved` was last true. The listener maintains this and `is_counted`."""
         self.is_counted = False
         self._seen = (0.0, 0)
         self.known_headers: dict[int, KnownHeader] = {}
-        """The last header of each API."""
+        """The last request header seen for each API key."""
         self.greeting: tuple[int, bytes] | None = None
-        """Version and start of the ApiVersions request, which names the client's software (KIP-511)."""
+        """The version and first bytes of the ApiVersions request, which names the client's software (KIP-511)."""
         self.long_poll: LongPoll | None = None
         self.shortcut: ProduceShortcut | None = None
-        """Gets each read event first, if no request is pending. The dispatcher sets it."""
+        """The native Produce path, set by the dispatcher.
+
+        It sees each read event first, unless a request is pending.
+        """
         self._muted_until_ms = 0.0
         self._scratch = hooks.scratch
         self._frames = FrameReader(hooks.scratch, hooks.request_size_max, hooks.spares)
         self._slots: deque[_Slot] = deque()
-        self._postponed: list[RecordBytes] = []  # the frames after those of the slots: a large one, or small ones
-        self._postponed_bytes = 0  # the size of a large one
+        self._postponed: list[RecordBytes] = []  # unserved frames: one large frame, or any number of small ones
+        self._postponed_bytes = 0  # the size of the postponed large frame
         self._pending_count = 0  # the slots without a response
         self._in_flight_bytes = 0
         self._out: Encoded = []
         self.has_eof = False
-        self._is_ended = False  # by this node
+        self._is_ended = False  # whether this node closed the connection
         self._error: ProtocolError | None = None  # the reason to close after the last response
         self._is_serving_later = False
         self._held_bytes = 0
@@ -174,7 +184,7 @@ class Connection(Stream):
                 end = frames.join(nbytes) if frames.tail else nbytes
                 served = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
                 if served and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
-                    self.pause(_ORDER)  # or the event loop would go on reading this connection
+                    self.pause(_ORDER)  # otherwise the event loop would keep reading this connection
                     self._serve_later()
                 if served < 0:
                     return
@@ -245,8 +255,9 @@ class Connection(Stream):
             self.long_poll.follow()
 
     def _unserved(self) -> deque[RecordBytes]:
-        """The Produce requests that a TLS client sent before it closed the connection, as a transport without TLS would
-        pass them on. Some are still in the TLS object.
+        """Return the unserved Produce requests that a TLS client sent before it closed the connection.
+
+        A plaintext transport would have delivered them, but here some are still buffered in the TLS object.
         """
         frames = list(self._postponed)
         tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
@@ -257,12 +268,12 @@ class Connection(Stream):
                 if not size:
                     break
                 frames += [frame if self._frames.owned else bytes(frame) for frame in self._frames.received(size)]
-        except (OSError, ValueError):  # there is no more
+        except (OSError, ValueError):  # no more data
             pass
         return deque(frame for frame in frames if frame[:2] == _PRODUCE)
 
     def _serve_rest(self, rest: deque[RecordBytes]) -> None:
-        """Serve these requests in turns, then forget the connection."""
+        """Serve a closed connection's remaining requests over several event loop iterations, then report it closed."""
         try:
             while rest and not self._is_ended:
                 frame = rest.popleft()
@@ -285,21 +296,21 @@ class Connection(Stream):
 
     @property
     def unsent_bytes(self) -> int:
-        """The size of the responses that the peer has not received."""
+        """The number of response bytes in the transport's write buffer."""
         return 0 if self.transport is None else self.transport.get_write_buffer_size()
 
     @property
     def waiting_apis(self) -> list[int]:
-        """The keys of the APIs whose responses are pending. The last request came at `active_s` or before."""
+        """The API keys of the requests whose responses are pending. They all arrived at or before `active_s`."""
         return [slot.api_key for slot in self._slots if slot.response is None]
 
     def has_moved(self) -> bool:
-        """Whether the peer has sent or received something since the last call."""
+        """Return whether the peer has sent or received any data since the last call."""
         before, self._seen = self._seen, (self.active_s, self.unsent_bytes)
         return self._seen != before
 
     def limit_requests(self, size_max: int) -> None:
-        """Refuse larger requests until the client is authenticated."""
+        """Reject requests larger than `size_max` until the client has authenticated."""
         self._frames.size_max = min(size_max, self._hooks.request_size_max)
 
     @property
@@ -307,21 +318,22 @@ class Connection(Stream):
         return self._frames.size_max
 
     def authenticated(self, principal: str, *, is_token: bool = False) -> None:
-        """The next requests are those of `principal`, who may have used a delegation token."""
+        """Attribute all further requests to `principal`. `is_token` means that it used a delegation token."""
         self.principal, self.is_token = principal, is_token
-        self.known_headers.clear()  # they have the context of a request
+        self.known_headers.clear()  # their contexts hold the old principal
         self.shortcut = None
         self._frames.size_max = self._hooks.request_size_max
 
     def ignore(self) -> None:
-        """Serve nothing, as the connection is about to be closed.
+        """Stop serving requests, because the connection is about to be closed.
 
-        uvloop starts to read even if `connection_made` pauses. So all requests wait for one that has no response.
+        uvloop starts reading even if `connection_made` pauses it. So this queues a slot that never completes, and all
+        requests wait behind it.
         """
         self._slots.append(_Slot(-1, 0))
         self._pending_count += 1
 
-    # --- moving to another node of this process, in a restore
+    # --- moving to another node in this process, during a restore
 
     def suspend(self) -> None:
         """Read no further requests until `proceed`, and end a long poll."""
@@ -340,7 +352,7 @@ class Connection(Stream):
         return bool(self._slots or self._postponed)
 
     def detach(self) -> asyncio.Transport | None:
-        """Give up a suspended connection without closing it. Returns None if it is not between two requests."""
+        """Release a suspended connection's transport without closing it. Return None if a request is in progress."""
         transport, frames = self.transport, self._frames
         if transport is None or transport.is_closing() or self.is_busy or frames.tail or frames.is_large:
             return None
@@ -352,7 +364,9 @@ class Connection(Stream):
     # --- serving
 
     def _serve(self, frame: memoryview, size: int) -> None:
-        """Serve a request. `size`: that of its own buffer; 0 for the shared one, which the next read event uses."""
+        """Serve a request. `size` is that of the frame's own buffer, or 0 if the frame is in the shared
+        scratch buffer.
+        """
         if self.transport is None or self.transport.is_closing():
             return
         response = self._hooks.serve(self, frame)
@@ -373,14 +387,14 @@ class Connection(Stream):
             slot.response = response
 
     def _must_wait(self, frame: RecordBytes) -> bool:
-        """Whether a request waits for the responses to pending ones."""
+        """Return whether a request must wait for the pending requests' responses."""
         if not self._pending_count:
             return False
         api_key = int.from_bytes(frame[:2], "big")
         return api_key not in _PIPELINED or api_key != self._slots[-1].api_key
 
     def _postpone(self, frame: memoryview, size: int) -> None:
-        """Keep a request until its turn. Later read events wait."""
+        """Queue a request to be served later, and pause reading until then."""
         if size:
             self._hooks.memory.take(size)
             self._postponed_bytes = size
@@ -392,9 +406,9 @@ class Connection(Stream):
             self._end_long_poll()
 
     def _end_long_poll(self) -> None:
-        """If the client has sent more, or its last byte.
+        """End a pending long poll if the client has sent another request or EOF.
 
-        A fetch does not end another one: a client that keeps two in flight would poll without a pause.
+        A fetch does not end another fetch, because a client that keeps two in flight would then busy-poll.
         """
         if self.long_poll is not None and self._pending_count:
             if self._postponed:
@@ -405,7 +419,7 @@ class Connection(Stream):
             self.long_poll.follow()
 
     def _serve_later(self) -> None:
-        """Serve postponed requests in the next turn of the event loop."""
+        """Serve the postponed requests in the next event loop iteration."""
         if not self._is_serving_later:
             self._is_serving_later = True
             asyncio.get_running_loop().call_soon(self._serve_postponed)
@@ -451,7 +465,7 @@ class Connection(Stream):
         self.active_s = self._now()
         self._pending_count -= 1
         if len(result) == 1 == len(self._slots) and not (self._reasons or slot.held_bytes or self._out or self.has_eof):
-            self._slots.clear()  # it was the only request, and nothing waits for its end
+            self._slots.clear()  # fast path: it was the only request, and nothing else needs updating
             self.send_one(result[0])
             return
         slot.response = result
@@ -491,7 +505,7 @@ class Connection(Stream):
             self.send(out)
 
     def _fail(self, error: Exception) -> None:
-        """Close the connection after the available responses."""
+        """Log the error, write the responses that are ready, and close the connection."""
         self._hooks.fault(self, error)
         self._write()
         self.pause(_CLOSING)
@@ -504,13 +518,16 @@ class Connection(Stream):
         return len(self._slots) >= MAX_IN_FLIGHT or self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES
 
     def _hold(self, size: int, missing: int = 0) -> None:
-        """Count `size` bytes of an incomplete frame as memory of the node."""
+        """Charge `size` bytes of an incomplete frame to the node's request memory, and pause if that is exhausted."""
         self._held_bytes = size
         if not self._hooks.memory.hold(self, size, missing):
             self.pause(_MEMORY)
 
     def mute(self, clock: Clock, wait_ms: float) -> None:
-        """Do not read for `wait_ms`, as the client has used up a quota. Requests that were read already are served."""
+        """Stop reading for `wait_ms`, because the client has exceeded a quota.
+
+        Requests already read are still served.
+        """
         until_ms = clock.monotonic_ms() + wait_ms
         if until_ms > self._muted_until_ms:
             self._muted_until_ms = until_ms

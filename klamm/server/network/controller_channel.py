@@ -1,8 +1,8 @@
-"""Requests to the active controller: a call if it is in this process, else over a channel.
+"""Sends requests to the active controller, by a direct call if it is in this process and over a connection if not.
 
-Both ways lead through the same handler and have the same timeout. A request is retried until then if there is no active
-controller, or if the contacted one is no longer active. When another controller becomes active, pending requests are
-sent to it at once: the old one may never respond.
+Both paths use the same handler and timeout. Until the timeout, a request is retried if there is no active controller or
+the contacted one is no longer active. When another controller becomes active, pending requests are resent to it
+immediately, because the old one may never respond.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _RETRY_MS: Final = 50.0
 _RETRIED: Final = frozenset(
     {errors.NOT_CONTROLLER, errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT, errors.BROKER_NOT_AVAILABLE}
 )
-"""Errors that say nothing about the request itself."""
+"""Errors that are retried, because they concern the connection or controller and not the request."""
 
 
 class ControllerClient(Protocol):
@@ -59,19 +59,20 @@ class ControllerChannel:
         self._connect_timeout_ms = timeout_ms if connect_timeout_ms is None else connect_timeout_ms
         self._channel: Channel | None = None
         self._pending: dict[_PendingRequest, None] = {}
-        """In the order in which they were sent, which is also that of retries."""
+        """The pending requests in the order in which they were sent, which is also the retry order."""
         self._is_closed = False
         metadata.on_leader(self._leader_changed)
 
     def send(self, request: Message, *, timeout_ms: float | None = None, version: int | None = None) -> Reply[Message]:
-        """`version`: for a request that does not fit the newest one."""
+        """Send a request to the active controller. Pass `version` if it cannot be expressed in the newest version."""
         return self.call(lambda: self._serve_here(request, version), request, timeout_ms, version)
 
     def call(
         self, here: Callable[[], Any], request: Message, timeout_ms: float | None = None, version: int | None = None
     ) -> Reply[Any]:
-        """Call `here()`, which returns a response or a Reply, if the controller is in this process; else send
-        `request`.
+        """Call `here()` if the active controller is in this process, and send `request` to the controller if not.
+
+        `here` returns a response or a Reply.
         """
         pending = _PendingRequest(self, here, request, self._timeout_ms if timeout_ms is None else timeout_ms)
         pending.version = version
@@ -106,7 +107,7 @@ class ControllerChannel:
 
     @property
     def versions(self) -> Mapping[int, tuple[int, int]] | None:
-        """The versions that the active controller supports, by API key; None if it is unknown or in this process."""
+        """The active controller's version ranges by API key, or None if they are unknown or it is in this process."""
         return None if self._channel is None or self._metadata.is_active else self._channel.versions
 
     def on_response(self, pending: _PendingRequest) -> None:
@@ -121,7 +122,7 @@ class ControllerChannel:
         return self._channels
 
     def channel(self, endpoint: VoterEndpoint) -> Channel:
-        """The channel to the controller's current address."""
+        """Return the channel to `endpoint`, replacing the current one if the address has changed."""
         known = self._channel
         if known is not None and _leads_to(known, endpoint):
             return known
@@ -146,7 +147,7 @@ def _leads_to(channel: Channel, endpoint: VoterEndpoint) -> bool:
 
 
 class _PendingRequest:
-    """A request without a final response."""
+    """A request to the controller that is retried until it has a final response or times out."""
 
     def __init__(self, owner: ControllerChannel, here: Callable[[], Any], request: Message, timeout_ms: float) -> None:
         self.reply: Reply[Any] = Reply()
@@ -195,7 +196,7 @@ class _PendingRequest:
             self._resolve(response)
 
     def _retry(self, response: Any) -> None:
-        """Attempt again later. `response` is the final one if the timeout comes first."""
+        """Schedule a retry. If the timeout would come first, resolve with `response` instead."""
         clock = self._owner.channels.clock
         if self.reply.is_resolved:
             return
@@ -205,7 +206,7 @@ class _PendingRequest:
             self._timer = clock.call_later(_RETRY_MS, self.attempt)
 
     def retry_now(self) -> None:
-        """Do not wait for the next retry, if one is due."""
+        """Run a scheduled retry immediately, if there is one."""
         if self._timer is not None:
             self._timer.cancel()
             self.attempt()

@@ -1,9 +1,9 @@
-"""Responses that depend on the controller wait for it a moment, but never for as long as it is unavailable.
+"""Lets a response wait briefly for the controller, for example to auto-create a topic or allocate producer ids.
 
-Kafka does not wait: it responds with a retriable error, and the client retries. An available controller is usually
-faster than the retry, so here the first response can succeed. But responses leave a connection in order, and a wait
-delays the later ones as well. So the wait is limited, and after a wait without success there are no more waits until
-the controller responds again. Without `klamm.lenient`, requests of Kafka clients do not wait either.
+Kafka does not wait: it responds with a retriable error. But a healthy controller is usually faster than the client's
+retry, so waiting lets the first response succeed. A wait also delays later responses on the same connection, so it is
+bounded. After one wait times out, there are no more until the controller responds again. Requests from Kafka clients
+wait only with `klamm.lenient`.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 WAIT_MS: Final = 2000.0
-"""Enough for a busy machine, where some clients would run out of retries."""
+"""The longest wait. It allows for a busy machine, on which some clients would otherwise run out of retries."""
 
 
 class _Waiting:
-    """A response and the missing names that it waits for."""
+    """A delayed response, and the names of the things that it is still waiting for."""
 
     __slots__ = ("missing", "reply", "respond", "timer")
 
@@ -53,7 +53,10 @@ class ControllerWait:
         self._is_unavailable = False
 
     def respond(self, missing: Iterable[str], respond: Callable[[], R]) -> R | Reply[R]:
-        """Call `respond()` when nothing is `missing` any more, or after a moment. Returns its result or a Reply."""
+        """Call `respond()` once everything in `missing` is settled, or after `WAIT_MS`.
+
+        Return its result or a Reply.
+        """
         waiting = _Waiting(set(missing), respond)
         if not waiting.missing or self._is_unavailable or self._controller.metadata.controller_id < 0:
             return respond()
@@ -62,7 +65,7 @@ class ControllerWait:
         return waiting.reply
 
     def settle(self, is_settled: Callable[[str], bool]) -> None:
-        """Some missing names exist now, or were refused: send the responses that wait for nothing else."""
+        """Mark names as created or rejected, and send the responses that wait for nothing else."""
         for waiting in list(self._waiting):
             waiting.missing = {name for name in waiting.missing if not is_settled(name)}
             if not waiting.missing:
@@ -70,7 +73,7 @@ class ControllerWait:
                 waiting.finish()
 
     def set_available(self, is_available: bool) -> None:
-        """Whether the controller has responded to the last request."""
+        """Record whether the controller answered the last request."""
         self._is_unavailable = not is_available
 
     def _give_up(self, waiting: _Waiting) -> None:

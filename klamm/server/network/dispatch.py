@@ -1,4 +1,4 @@
-"""Serves the requests of one listener."""
+"""Dispatches a listener's requests to their handlers, by a fast path if possible and through a `Call` if not."""
 
 from __future__ import annotations
 
@@ -40,10 +40,11 @@ class AcksZeroError(ProtocolError):
 
 
 class Dispatcher:
-    """Serves requests of one kind of listener (`apis.BROKER` or `apis.CONTROLLER`) with one broker's handlers.
+    """Serves the requests of one listener with one broker's handlers.
 
-    `steps`: those of the node, which ends them when it stops. `reached`: None if clients get the registered addresses.
-    `hint`: None if nothing looks for clients that do not reach their address.
+    `kind` is `apis.BROKER` or `apis.CONTROLLER`. `steps` is the scope for unfinished requests, which the node closes at
+    shutdown. `reached` is None if clients get the registered addresses. `hint`, if given, warns about clients that
+    cannot reach the advertised address.
     """
 
     def __init__(
@@ -62,18 +63,20 @@ class Dispatcher:
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
         self._produces: dict[int, Reply[None]] = {}
-        """Connection id -> its last Produce request in steps that has not taken effect yet."""
+        """For each connection id, its latest multi-step Produce request that has not taken effect yet."""
 
     def connected(self, connection: Connection) -> bool:
-        """Whether a new connection is accepted."""
+        """Return whether to accept a new connection."""
         return True
 
     def half_closed(self, connection: Connection) -> None:
-        """A client sends nothing more. If it has died, others get its records now, not after its last ShareFetch."""
+        """Treat EOF as a disconnect, so that a dead share consumer's records are released before its
+        ShareFetch ends.
+        """
         self.disconnected(connection)
 
     def disconnected(self, connection: Connection) -> None:
-        """A connection is closed."""
+        """Drop the fault rule state and share sessions of a closed connection."""
         policies = self._broker.policies
         if policies is not None and policies.faults is not None:
             policies.faults.forget_connection(connection.id)
@@ -81,10 +84,10 @@ class Dispatcher:
             self._broker.shares.disconnected(self.listener_name, connection.id)
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
-        """Serve one request. Raises ProtocolError if, as in Kafka, the connection is to be closed.
+        """Serve one request. Raises ProtocolError if the connection must be closed, as Kafka would close it.
 
-        A `Call` takes the steps of a request. This is a shortcut for small requests that no policy concerns; it leaves
-        all others to a `Call` before they have any effect.
+        This is the fast path, for small requests to which no policy applies. Any other request is handed to a `Call`
+        before it has had any effect.
         """
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
@@ -107,15 +110,15 @@ class Dispatcher:
             if small is not None:
                 result: Any = route.handle_small(broker, header.context, small)
             else:
-                # A frame in the scratch buffer is valid only until this returns. That is enough for Produce: the log
-                # writes batches of that size at once.
+                # A frame in the scratch buffer is valid only until this returns. Produce needs no copy, because the log
+                # writes batches of this size immediately.
                 body = frame if route.is_pipelined else frame.tobytes()
                 request = route.request.decode_from(body, header.body_at, version)[0]
                 result = route.handle(broker, header.direct_context, request)
             if type(result) is GeneratorType:
                 try:
                     result = resumed(result, next(result))
-                except StopIteration as done:  # most are done in their first step
+                except StopIteration as done:  # most handlers finish in their first step
                     result = done.value
         except Exception as error:
             result = error_response(route, version, error, request)
@@ -128,7 +131,7 @@ class Dispatcher:
     def _encoded(
         self, header: KnownHeader, correlation_id: int, request: Message | None, result: HandlerResult
     ) -> Encoded | Reply[Encoded]:
-        """The bytes for the result of a handler: at once if it is a short response, else by a `Call`."""
+        """Encode a handler's result, immediately if it is a short response and through a `Call` if not."""
         route, version = header.route, header.version
         if type(result) is bytes:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
@@ -138,7 +141,7 @@ class Dispatcher:
             try:
                 chunks = encode_response(result, version, correlation_id, version >= route.tagged_from)
             except ProtocolError:
-                pass  # below it becomes an error that can be sent
+                pass  # the `Call` below turns this into an error response
             else:
                 if (watch := self._broker.request_counts.watch) is not None:
                     watch(header.context, result)
@@ -150,7 +153,9 @@ class Dispatcher:
     def _resolved(
         self, later: Reply[Encoded], header: KnownHeader, correlation_id: int, request: Message | None, result: Any
     ) -> None:
-        """The end of a long poll, or an acknowledgement. It needs no task, and no turn of the event loop."""
+        """Encode a delayed result, such as a long poll or an acks wait, without a task or another event
+        loop iteration.
+        """
         try:
             if isinstance(result, Exception):
                 result = _raised(result)
@@ -164,14 +169,14 @@ class Dispatcher:
                 later.resolve(chunks)
 
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
-        """Whether the policies leave a request as it is. ACLs can only be checked here for one that names one topic."""
+        """Return whether the policies allow the fast path. With ACLs, only small single-topic requests qualify."""
         policies = self._policies.undisturbed(header)
         if policies is None or policies.authorizer is None:
             return policies is not None
         return small is not None and self._policies.allows_topic(header, small[0])
 
     def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
-        """The route of a request, and the highest version that its client may use. Raises ProtocolError."""
+        """Return a request's route and the highest version that its client may use. Raises ProtocolError."""
         route = find_route(key, self._kind)
         if route is None:
             raise ProtocolError(f"API key {key} is not served on this listener")
@@ -180,7 +185,7 @@ class Dispatcher:
         return route, self._broker.highest_version(key, read_request_header(frame).client_id)
 
     def _session(self, connection: Connection, route: Route, frame: memoryview) -> KnownHeader:
-        """Read a header, and keep it for the next request."""
+        """Parse a request header and cache it on the connection for later requests."""
         key, version, _, client_id, body_at = read_request_header(frame)
         reached = None if self._reached is None else self._reached.of(connection.transport)
         lookups = None
@@ -227,7 +232,8 @@ class Dispatcher:
     ) -> Encoded | Reply[Encoded]:
         call = Call(self._broker, header, self._policies.of(header), len(frame), correlation_id, connection)
         body: RecordBytes = frame
-        if len(frame) <= SCRATCH_BYTES:  # the buffer is used for the next frames; the log writes offsets into batches
+        # Copy it out of the scratch buffer. Produce needs a writable copy, because the log writes offsets into batches.
+        if len(frame) <= SCRATCH_BYTES:
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)
         work = call.handle(body)
         if header.route.is_pipelined:
@@ -235,13 +241,13 @@ class Dispatcher:
         return self._steps.begin(call.serve(work))
 
     def _in_turn(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
-        """Do `work` once the Produce request before it has taken effect: the order of a producer's batches counts."""
+        """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order."""
         before, has_effect = self._produces.get(connection_id), Reply[None]()
         self._produces[connection_id] = has_effect
         try:
             if before is not None:
                 yield before
-                yield  # the request before is still on the stack: a long pipeline would become a deep recursion
+                yield  # unwind the previous request's stack, or a long pipeline would recurse deeply
             return (yield from work)
         finally:
             if self._produces.get(connection_id) is has_effect:
@@ -250,15 +256,16 @@ class Dispatcher:
 
 
 def _raised(error: Exception) -> Reply[Any]:
-    """The error as the result of a handler, for which a `Call` makes the response."""
+    """Wrap an error as a handler result, which a `Call` turns into an error response."""
     failed: Reply[Any] = Reply()
     failed.resolve(error)
     return failed
 
 
 def _unsupported(api: apis.Api, version: int, high: int, frame: memoryview, correlation_id: int) -> Encoded:
-    """The response to a version of ApiVersions that is not served: version 0 with error 35, so that its client can try
-    again. From version 3 on (KIP-511) brokers add the range of ApiVersions. Raises ProtocolError for other APIs.
+    """Respond to an unsupported ApiVersions version with UNSUPPORTED_VERSION in v0 format, so that the client retries.
+
+    Brokers that support v3 (KIP-511) include their ApiVersions range. Raises ProtocolError for any other API.
     """
     if api.key != apis.API_VERSIONS:
         served = f"{api.low} to {high} are" if api.low <= high else "none is"

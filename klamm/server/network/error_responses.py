@@ -1,7 +1,8 @@
-"""Responses to requests that have failed as a whole. `klamm/faults/injected_errors.py` has those of fault rules.
+"""Builds the response to a request that has failed as a whole, for any API, from the message schemas.
 
-As in Kafka, the error is at the top where the response has a field for it. In other responses, and in those of a few
-APIs as well, each thing that the request names has it.
+As in Kafka, the error goes in the top-level error field if there is one. If there is none, and for a few APIs in any
+case, it is set on each item (topic, partition, group, ...) that the request lists. The responses for fault rules are
+built in `klamm/faults/injected_errors.py`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ log = logging.getLogger(__name__)
 
 _ROWS_PER_STEP: Final = 64
 _PARTS_MAX: Final = 64
-"""No existing thing has a name of more parts."""
+"""The limit on the parts of a compound name, such as a quota entity, that are echoed. No valid name has more."""
 _CODES: Final = frozenset({"error_code", "partition_error_code"})
 _ERROR_FIELDS: Final = _CODES | {"error_message"}
 _UNKNOWN: Final[dict[str, Any]] = {
@@ -40,19 +41,17 @@ _UNKNOWN: Final[dict[str, Any]] = {
     **dict.fromkeys(("num_partitions", "replication_factor"), -1),
     "records": b"",
 }
-"""Fields without a value in a failed response or result, although the schema has another default, or the request has a
-field of that name.
-"""
+"""The "no value" markers for fields of a failed response. They override schema defaults and values from the request."""
 _UNKNOWN_IN: Final[dict[str, dict[str, Any]]] = {
     "DescribeShareGroupOffsetsResponsePartition": {"start_offset": -1, "leader_epoch": 0},
 }
-"""The same for single kinds of results."""
+"""More "no value" markers, which apply only to specific result structs."""
 _NULL: Final = {apis.JOIN_GROUP: ("protocol_name", 7), apis.DESCRIBE_CLIENT_QUOTAS: ("entries", 0)}
-"""Fields at the top that are null in a response with an error, from that version on."""
+"""For each API, a top-level field that is null in an error response, and the first version where it is."""
 _WITH_RESULTS: Final = {
     apis.ALTER_PARTITION_REASSIGNMENTS: 32767, apis.ELECT_LEADERS: 32767, apis.FETCH: 12, apis.METADATA: 32767,
 }  # fmt: skip
-"""APIs whose results have the error of the whole request too, up to that version."""
+"""APIs that repeat the top-level error in each result, and the last version that does so."""
 _WITHOUT_MESSAGE: Final = (apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE)
 """APIs for which Kafka sends only the code if the whole request fails."""
 _REFUSALS: Final[dict[int, str | None]] = {
@@ -64,13 +63,13 @@ _REFUSALS: Final[dict[int, str | None]] = {
     )),
     apis.CREATE_TOPICS: "Authorization failed.",
 }  # fmt: skip
-"""Kafka's message for a missing permission, where it is not the default one of the code."""
+"""Kafka's message for an authorization failure by API, where it is not the error code's default. None means null."""
 _REQUESTED_AS: Final = {"partition_index": "partition"}
-"""A field of a result -> its name in the request, if that has no field of the same name."""
+"""Result fields whose counterpart in the request has a different name."""
 
 
 def refusal(api_key: int, version: int, code: int) -> KafkaError:
-    """The error for a missing permission, with Kafka's message."""
+    """Return the error for an authorization failure, with Kafka's message for this API."""
     if api_key == apis.FIND_COORDINATOR and version >= 4 and code != CLUSTER_AUTHORIZATION_FAILED:
         return KafkaError(code, "")
     if api_key == apis.DESCRIBE_SHARE_GROUP_OFFSETS and code == GROUP_AUTHORIZATION_FAILED:
@@ -81,15 +80,15 @@ def refusal(api_key: int, version: int, code: int) -> KafkaError:
 
 
 def error_response(route: Route, version: int, error: Exception, request: Message | None = None) -> Message:
-    """The response to a request that failed with `error`; `request` is None if it could not be decoded.
+    """Return the response to a request that failed with `error`. `request` is None if it could not be decoded.
 
-    Raises ProtocolError if `error` is one, or if the version has no field for an error and may not ignore it.
+    Raises ProtocolError if `error` is one, or if this version has no field in which to report the error.
     """
     return do_at_once(error_response_in_steps(route, version, error, request))
 
 
 def error_response_in_steps(route: Route, version: int, error: Exception, request: Message | None) -> Work[Message]:
-    """The same for a request that may name very much."""
+    """Do what `error_response` does, yielding to the event loop in between, for requests with many items."""
     if isinstance(error, ProtocolError):
         raise error
     if not isinstance(error, KafkaError):
@@ -129,9 +128,9 @@ def error_response_in_steps(route: Route, version: int, error: Exception, reques
 
 
 def error_rows(holder: type[Struct], version: int, error: KafkaError, request: Struct) -> Work[tuple[str, list[Any]]]:
-    """The name of the array of results in `holder`, and a result with `error` for each thing that `request` names.
+    """Return the name of the results array in `holder`, and an error result for each item that `request` lists.
 
-    `holder` is a response or one of its elements, `request` what it responds to.
+    `holder` is a response class or a struct within one, and `request` is the matching part of the request.
     """
     results = _results(holder.__schema__.fields, version)
     assert results is not None
@@ -139,7 +138,7 @@ def error_rows(holder: type[Struct], version: int, error: KafkaError, request: S
 
 
 def _results(fields: Sequence[Field], version: int) -> Field | None:
-    """The array with a result for each thing that the request names."""
+    """Return the array field that holds the per-item results, or None."""
     return next((field for field in fields if field.exists_in(version) and _leads_to_code(field, version)), None)
 
 
@@ -153,7 +152,7 @@ def _unknown_values(fields: Sequence[Field], version: int) -> dict[str, Any]:
 
 
 def _leads_to_code(field: Field, version: int) -> bool:
-    """Whether the elements of an array have an error code, or arrays whose elements have one."""
+    """Return whether a field is an array whose elements have an error code, directly or in nested arrays."""
     return (
         field.array
         and field.struct is not None
@@ -165,14 +164,14 @@ def _leads_to_code(field: Field, version: int) -> bool:
 
 
 def _rows(results: Field, version: int, error: KafkaError, named: Struct) -> Work[list[Any]]:
-    """A result with the error for each element of the first array of `named`.
+    """Build an error result for each element in the first non-empty array of `named`.
 
-    Most fields that identify a thing have the same name in the request and in the response.
+    This works because most identifying fields have the same name in the request and the response.
     """
     assert results.struct is not None
     fields = results.struct.__schema__.fields
     errors, unknown = _error_values(fields, version, error), _unknown_values(fields, version)
-    unknown.pop("producer_epoch", None)  # only whole responses have -1
+    unknown.pop("producer_epoch", None)  # it is -1 only at the top level
     unknown |= _UNKNOWN_IN.get(results.struct.__name__, {})
     inner = None if errors else _results(fields, version)
     rows = []
@@ -196,7 +195,7 @@ def _first_array(named: Struct, version: int) -> Sequence[Any]:
 
 
 def _identity(element: Struct, fields: Sequence[Field], version: int) -> dict[str, Any]:
-    """The values of the fields that a requested thing and its result share."""
+    """Return the values of the fields that a request item and its result have in common."""
     shared = {f.name: f for f in element.__schema__.fields}
     values: dict[str, Any] = {}
     for field in fields:
@@ -216,13 +215,15 @@ def _identity(element: Struct, fields: Sequence[Field], version: int) -> dict[st
 
 
 def _place_of(element: Any, fields: Sequence[Field]) -> str:
-    """The field for an element that is a name or a number."""
+    """Return the name of the result field that holds a request element that is a plain string or number."""
     types = ("string",) if isinstance(element, str) else ("int32",)
     return next(f.name for f in fields if f.type in types and not f.array and f.name not in _ERROR_FIELDS)
 
 
 def _moved_replicas(results: Field, version: int, error: KafkaError, request: Any) -> Work[list[Any]]:
-    """AlterReplicaLogDirs: the response does not name the directories, which are the first array of the request."""
+    """Build the results for AlterReplicaLogDirs, whose request groups topics by directory but whose
+    response does not.
+    """
     rows: list[Any] = []
     for directory in request.dirs:
         for row, topic in zip((yield from _rows(results, version, error, directory)), directory.topics, strict=True):
@@ -232,7 +233,7 @@ def _moved_replicas(results: Field, version: int, error: KafkaError, request: An
 
 
 def _changed_users(results: Field, error: KafkaError, request: Any) -> Work[list[Any]]:
-    """AlterUserScramCredentials: one result for each user of the deletions and the upsertions."""
+    """Build the results for AlterUserScramCredentials, one for each user in the deletions or upsertions."""
     assert results.struct is not None
     rows = []
     for name in sorted({change.name for change in (*request.deletions, *request.upsertions)}):

@@ -9,13 +9,14 @@ from klamm.system import real_time
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """A new uvloop if possible. Call it on the thread that runs the loop. Its timers keep the real time."""
+    """Create an event loop whose timers follow real time, with uvloop if possible. Call this on the loop's thread."""
     try:
         import uvloop
     except ImportError:
         OPENED.may_map = False
         own = asyncio.new_event_loop()
-        # It would read `time.monotonic`, which a test can freeze, and run timers early by a step of that clock.
+        # By default asyncio reads `time.monotonic`, which a test can freeze, and fires timers early by up to that
+        # clock's resolution.
         vars(own).update(time=real_time.monotonic, _clock_resolution=real_time.RESOLUTION_S)
         return own
     loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()

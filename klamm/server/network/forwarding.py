@@ -1,4 +1,4 @@
-"""Requests that the active controller responds to: brokers send them on in an envelope (KIP-590)."""
+"""Forwards client requests from a broker to the active controller in an Envelope (KIP-590)."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ _PRINCIPAL_VERSION: Final = 0
 def forward_frame(
     broker: Broker, context: RequestContext, frame: bytes, serve_here: Callable[[], Work[Any]]
 ) -> Work[Any]:
-    """The controller's response, or its encoded body. `serve_here` is for a controller in this process.
+    """Forward a raw request, and return the controller's response or its encoded body. Raises KafkaError.
 
-    Raises KafkaError.
+    `serve_here` is called instead if the active controller is in this process.
     """
 
     def served() -> Work[list[Any] | ProtocolError]:
         try:
-            return [(yield from serve_here())]  # in a list, as the error code of a response is no reason to retry
+            return [(yield from serve_here())]  # wrapped in a list, so that its error code does not trigger a retry
         except ProtocolError as error:
             return error
 
@@ -45,7 +45,7 @@ def forward_frame(
         result = yield broker.controller.call(lambda: broker.runtime.steps.begin(served()), _envelope(context, frame))
         response = _body(context, result) if isinstance(result, EnvelopeResponse) else result[0]
     except KafkaError as error:
-        if error.code == errors.NOT_CONTROLLER:  # the time of the request is over
+        if error.code == errors.NOT_CONTROLLER:  # the retries have timed out
             raise KafkaError(errors.REQUEST_TIMED_OUT, info(errors.REQUEST_TIMED_OUT).message) from None
         raise
     if broker.is_lenient and context.api_key in (apis.CREATE_TOPICS, apis.CREATE_PARTITIONS):
@@ -56,7 +56,10 @@ def forward_frame(
 
 
 def forward(broker: Broker, context: RequestContext, request: Message) -> Work[Any]:
-    """The controller's response to a part of a client's request, which this broker has checked. Raises KafkaError."""
+    """Forward the part of a client's request that this broker has validated.
+
+    Return the response or raise KafkaError.
+    """
     api, version = apis.APIS[context.api_key], context.api_version
     header = RequestHeader(
         request_api_key=api.key, request_api_version=version, correlation_id=0, client_id=context.client_id
@@ -73,7 +76,7 @@ def forward(broker: Broker, context: RequestContext, request: Message) -> Work[A
 
 
 def _body(context: RequestContext, envelope: EnvelopeResponse) -> bytes:
-    """That of the response in an envelope."""
+    """Return the body of the response inside an Envelope response, without its header. Raises KafkaError."""
     if envelope.error_code:
         raise KafkaError(envelope.error_code)
     body_at = 4 + apis.APIS[context.api_key].response_header_version(context.api_version)

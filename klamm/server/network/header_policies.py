@@ -1,4 +1,4 @@
-"""Decides which policies concern a request, and so whether it may take a shortcut."""
+"""Decides which policies apply to a request, and hence whether it may take a fast path."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _TOPICS_MAX: Final = 1000
 
 
 class HeaderPolicies:
-    """For one kind of listener (`apis.BROKER` or `apis.CONTROLLER`). Decisions are kept in the `KnownHeader`."""
+    """Selects the policies for one listener type (`apis.BROKER` or `apis.CONTROLLER`), cached in each `KnownHeader`."""
 
     def __init__(self, broker: Broker, kind: int) -> None:
         self._broker, self._kind = broker, kind
 
     def of(self, header: KnownHeader) -> Policies:
-        """Those that concern the requests with this header. They are selected again when the node's change."""
+        """Return the policies for requests with this header. They are recomputed when the node's policies change."""
         policies = self._broker.policies or NO_POLICIES
         if header.node_policies is not policies:
             header.node_policies, header.allowed_offset = policies, -1
@@ -33,7 +33,7 @@ class HeaderPolicies:
         return header.policies
 
     def undisturbed(self, header: KnownHeader) -> Policies | None:
-        """The policies of the next request; None if it meets a quota, a fault rule or an observer."""
+        """Return the policies for the next request, or None if a quota, fault rule or observer applies to it."""
         policies = header.policies if header.node_policies is self._broker.policies else self.of(header)
         if policies.quotas is not None or policies.faults is not None:
             return None
@@ -43,7 +43,7 @@ class HeaderPolicies:
         return policies
 
     def allows_topic(self, header: KnownHeader, topic: str | bytes | None) -> bool:
-        """Whether the ACLs leave a request for this topic as it is. Call it after `undisturbed`."""
+        """Return whether the ACLs fully allow a request for this topic. Call `undisturbed` first."""
         offset = self._broker.metadata.image.offset
         if header.allowed_offset == offset and topic in header.allowed:
             return True

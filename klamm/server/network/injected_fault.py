@@ -1,4 +1,4 @@
-"""What fault rules (`klamm/faults`) do to the requests of a broker. The proxy does the same on the way to it."""
+"""Applies fault rules (`klamm/faults`) to requests inside a broker. The proxy applies the same rules from outside."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ if TYPE_CHECKING:
     from klamm.server.network.responses import Encoded
 
 AWAITING_RULES: Final = "rules"
-"""The reason to hold clients in a node that has started again, until the controls have given it the rules."""
+"""The reason for holding clients on a restarted node, until the controls have restored its fault rules."""
 _MISSES_MAX: Final = 20
 
 
 class _Request(NamedTuple):
-    """A `MatchedRequest`."""
+    """A decoded request. It implements the `MatchedRequest` protocol."""
 
     api_key: int
     version: int
@@ -55,20 +55,21 @@ def faults_of(broker: Broker) -> BrokerFaults:
 
 
 def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
-    """Apply these rules to the requests of clients from now on. They are from `broker_rules`."""
+    """Apply these rules, which come from `broker_rules`, to all further client requests."""
     faults_of(broker).replace(given)
 
 
 def hold_clients(broker: Broker, reason: str = "") -> Callable[[], None]:
-    """Hold all requests of clients, but not of nodes, until the result is called. Rules apply to them after that.
+    """Hold all client requests until the returned function is called. Requests from other nodes are not held.
 
-    Calls with the same `reason` are one hold, and the requests wait for all holds.
+    Fault rules apply to the requests once they are released. Calls with the same `reason` share one hold, and a request
+    waits until all holds are released.
     """
     return faults_of(broker).hold_clients(reason)
 
 
 class _State:
-    """What a broker keeps for one rule. Requests that it did not match are texts in `near_misses` and `others`."""
+    """A broker's state for one rule. `near_misses` and `others` describe requests that the rule did not match."""
 
     def __init__(self) -> None:
         self.held: set[Reply[None]] = set()
@@ -77,19 +78,26 @@ class _State:
 
 
 class BrokerFaults:
-    """The rules of one broker. `decide` counts a request: here, or in the process that counts for the cluster."""
+    """The fault rules of one broker.
+
+    `decide` counts matching requests and picks the rules that fire. It runs locally, or in the process that keeps the
+    counts for the whole cluster.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self.decide: Callable[[list[Candidate]], list[Candidate] | Reply[list[Candidate]]] = decide
         self.underway = Counter[int]()
-        """By the id of the rule: hits whose requests are still being handled."""
+        """For each rule id, the number of matched requests on which the fault has not taken effect yet."""
         self.lost = WeakSet["Connection"]()
-        """Closed by a rule in place of a request. The server must not get the later ones either."""
+        """Connections on which a rule has dropped a request and disconnected.
+
+        Their later requests must not be served.
+        """
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
         self._states: dict[Rule, _State] = {}
         self._holds: dict[str, Collection[int] | None] = {}
-        """Reason -> the keys of the APIs whose requests are held; None for all."""
+        """For each reason, the API keys whose requests are held, or None for all APIs."""
         self._holds_changed = Reply[None]()
         self._has_had_rules = False
 
@@ -98,7 +106,7 @@ class BrokerFaults:
         return self._rules.rules
 
     def replace(self, given: Sequence[Rule]) -> None:
-        """What the other rules hold or delay is released."""
+        """Replace the rules, and release the requests that removed rules were holding or delaying."""
         before, self._has_had_rules = self._states, True
         self._rules.replace(given)
         self._states = {rule: before.pop(rule) if rule in before else _State() for rule in given}
@@ -130,14 +138,14 @@ class BrokerFaults:
         """Wait until requests of this API are not held."""
         while self.is_held(api_key):
             yield self._holds_changed
-            yield  # in turns, as there may be many
+            yield  # spread the released requests over event loop iterations, as there may be many
 
     def _publish(self) -> None:
-        """New policies, so that `may_match` is called again for the next request of each client and API."""
+        """Replace the broker's policies object, which invalidates the cached results of `may_match`."""
         self.broker.change_policies(faults=self if self._has_had_rules or self._holds else None)
 
     def may_match(self, context: RequestContext) -> bool:
-        """Whether requests with this header need `fault_for`."""
+        """Return whether requests with this header must be passed to `fault_for`."""
         header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
         is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
         for rule, state in self._states.items():
@@ -154,7 +162,9 @@ class BrokerFaults:
             misses[f"{request} at node {self.broker.node_id}{items and ': '}{items}"] = None
 
     def misses(self, rule: Rule) -> tuple[list[str], list[str]]:
-        """Requests that a rule did not match: those of its APIs, and others."""
+        """Describe the requests that a rule did not match, as two lists: requests of the rule's APIs, and
+        all others.
+        """
         return list(self._states[rule].near_misses), list(self._states[rule].others)
 
     def _session(self, request: Any) -> Collection[Key]:
@@ -170,7 +180,7 @@ class BrokerFaults:
     def fault_for(
         self, context: RequestContext, message: Message, connection: Connection | None
     ) -> Work[InjectedFault | None]:
-        """Raises ProtocolError if the connection is to be closed."""
+        """Return the fault to inject into a request, or None. Raises ProtocolError if the connection must be closed."""
         yield from self.admitted(context.api_key)
         if connection in self.lost:
             raise ProtocolError("a fault rule has closed the connection")
@@ -184,7 +194,7 @@ class BrokerFaults:
             return None
         items = self._rules.item_errors(context.connection_id, match, request.version, applied)
         if items is not None and request.api_key == apis.SHARE_FETCH:
-            self._publish()  # the next request repairs the session, also if the rule is gone
+            self._publish()  # the next request must repair the share session, even if the rule is gone by then
         request = request._replace(message=match.request or message)
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
 
@@ -202,9 +212,9 @@ class BrokerFaults:
 
 
 class InjectedFault:
-    """The fault of one request. All methods raise ProtocolError if the connection is to be closed.
+    """The fault injected into one request. Any method raises ProtocolError if the connection must be closed.
 
-    `applied` has several rules if they have errors for different items, and none if only a session is repaired.
+    `applied` has several rules if they inject errors for different items, and none if only a fetch session is repaired.
     """
 
     def __init__(
@@ -218,17 +228,17 @@ class InjectedFault:
         self._faults, self._request, self._items, self._connection = faults, request, items, connection
         self._rule = applied[0] if applied else None
         self.own_response: Message | None = None
-        """The response with the rule's error, if the handler does not get the request."""
+        """The injected error response, if the request is not passed to the handler."""
         self._underway = Counter(rule.id for rule in applied)
         faults.underway += self._underway
 
     def has_struck(self) -> None:
-        """The request has got as far as its rule lets it. Can be called again."""
+        """Record that the fault has taken effect. Calling this again does nothing."""
         self._faults.underway -= self._underway
         self._underway.clear()
 
     def on_request(self, size: int) -> Work[Message | None]:
-        """What the handler gets of the request."""
+        """Apply the fault to the request. Return what the handler should get, or None if it should not be called."""
         rule, (api_key, version, _, message) = self._rule, self._request
         if rule is None:
             return message
@@ -251,7 +261,10 @@ class InjectedFault:
         return self._rule is not None and self._rule.do == rules.ERROR and self.own_response is None
 
     def with_error(self, response: Message | None) -> Message | None:
-        """A copy, as handlers may keep parts of their responses."""
+        """Return a copy of the response with the injected error.
+
+        It is a copy because handlers may cache response parts.
+        """
         assert self._rule is not None
         if response is None:
             if self._items is not None and self._items.withheld is not None:
@@ -264,7 +277,7 @@ class InjectedFault:
         return response
 
     def on_response_bytes(self, chunks: Encoded) -> Work[Encoded]:
-        """What the client gets of the response."""
+        """Apply the fault to the encoded response, and return the chunks that the client gets."""
         if chunks and self._rule is not None and self._rule.side == rules.RESPONSE:
             return (yield from self._sent(self._rule, chunks))
         return chunks

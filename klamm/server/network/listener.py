@@ -23,20 +23,20 @@ from klamm.tuples import NamedTuple
 log = logging.getLogger(__name__)
 
 _IDLE_CHECKS: Final = 4
-"""The number of checks per `connections.max.idle.ms`."""
+"""How many idle checks run per `connections.max.idle.ms`."""
 _LAST_RESPONSES_MS: Final = 1000
-"""The time for clients to read the last responses when the listener closes."""
+"""How long clients get to read their last responses when the listener closes."""
 
 
 class Server(Protocol):
-    """Serves one request of a connection."""
+    """The interface of the object that serves a listener's requests, such as `Dispatcher`."""
 
     listener_name: str
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]: ...
 
     def connected(self, connection: Connection) -> bool:
-        """Whether a new connection is accepted."""
+        """Return whether to accept a new connection."""
         ...
 
     def half_closed(self, connection: Connection) -> None: ...
@@ -45,14 +45,14 @@ class Server(Protocol):
 
 
 class Limits(NamedTuple):
-    """`socket.request.max.bytes` and `connections.max.idle.ms` (0 or less: no limit)."""
+    """A listener's `socket.request.max.bytes` and `connections.max.idle.ms`. An idle limit of 0 or less is disabled."""
 
     request_size_max: int = 104857600
     idle_max_ms: int = 600000
 
 
 class Listener:
-    """The hooks of all connections of one address. `start` opens it, `close` closes it with all connections."""
+    """A listening socket and its connections, for which it implements `Hooks`. `close` also closes the connections."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Listener:
         *,
         tls: TlsContext | None = None,
     ) -> None:
-        """`tls`: None if connections are not encrypted."""
+        """`tls` is None if connections are not encrypted."""
         self._server, self._network, self._clock, self._tls = server, network, clock, tls
         self.memory = memory
         self.limits = limits
@@ -120,7 +120,7 @@ class Listener:
             transport.resume_reading()
 
     def opened(self, connection: Connection) -> bool:
-        """Check the limits of a new connection. False closes it, also after `close`."""
+        """Check a new connection against the limits. Return False to close it, as is always done after `close`."""
         connection.client_host = seen_from(self._host, canonical(connection.client_host))
         connection.moved_ms = self._clock.monotonic_ms()
         connection.is_counted = True
@@ -168,12 +168,12 @@ class Listener:
 
     @property
     def connections(self) -> list[Connection]:
-        """The open ones."""
+        """The open connections."""
         return list(self._connections.values())
 
     @property
     def accepted_count(self) -> int:
-        """All connections since the start."""
+        """The number of connections accepted since startup."""
         return self._next_id
 
     def is_turn_over(self) -> bool:
@@ -225,7 +225,10 @@ class Listener:
         self._check_idle_later()
 
     async def close(self) -> None:
-        """Stop accepting, and close all connections. Clients have a moment to read written responses."""
+        """Stop accepting and close all connections.
+
+        Clients get a moment to read responses that were already written.
+        """
         self._is_closed = True
         self._quotas.remove(self.name)
         if self._idle_timer is not None:
@@ -237,10 +240,10 @@ class Listener:
         if self._tls is not None:
             turn: Reply[None] = Reply()
             self._clock.call_soon(lambda: turn.resolve(None))
-            await turn.future()  # the end of each TLS connection is sent
+            await turn.future()  # let each TLS connection send its close_notify
             for connection in list(self._connections.values()):
                 if not connection.unsent_bytes:
-                    connection.abort()  # or it would wait for the client to confirm the end
+                    connection.abort()  # otherwise it would wait for the client's close_notify
         if any(connection.unsent_bytes for connection in self._connections.values()):
             self._clock.call_later(_LAST_RESPONSES_MS, self._abort)
 

@@ -1,10 +1,11 @@
-"""A limit for the memory of large requests on a node (docs/internals/decisions/0003-memory-for-requests.md).
+"""Limits the memory that large requests use on a node (docs/internals/decisions/0003-memory-for-requests.md).
 
-Requests that are still arriving can grow until the limit is reached. Then their connections are paused and wait in a
-queue. One connection at a time is favoured: it can complete its request beyond the limit. The next one is, in turn,
-that with the fewest missing bytes and that with the longest wait, so some request can always complete. A favoured
-client that sends nothing loses its turn. If incomplete requests of such clients use up the memory beyond the limit as
-well, the favoured client gets a little more time, and is then disconnected.
+Incomplete requests may grow until the limit is reached. Their connections are then paused and queued. To guarantee
+progress, one connection at a time is "favoured" and may exceed the limit to complete its request. The choice alternates
+between the connection with the fewest missing bytes and the one that has waited longest.
+
+A favoured client that sends nothing loses that status. If the incomplete requests of such clients have used up the
+excess allowance too, the favoured client instead gets a little more time and is then disconnected.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
 
 SILENCE_MS: Final = 50
-"""The longest silence of a favoured client while others wait."""
+"""How long a favoured client may stay silent while others wait."""
 GIVE_UP_MS: Final = 1000
-"""The same for a client whose request has grown, when the memory beyond the limit is used up as well."""
+"""How long a favoured client may stay silent before it is disconnected, if it has grown and the excess is used up."""
 READ_BYTES: Final = 65536
 """The size of a read while memory is short."""
 
@@ -26,7 +27,7 @@ class Holder(Protocol):
     """A connection with an incomplete request."""
 
     def resume_reading(self) -> None:
-        """There is memory for more of the request."""
+        """Called when there is memory for more of the request."""
         ...
 
     def give_up(self) -> None:
@@ -35,7 +36,7 @@ class Holder(Protocol):
 
 
 class RequestMemory:
-    """A budget of `limit_bytes`, and `excess_bytes` beyond it, enough for the largest request."""
+    """A memory budget of `limit_bytes`, plus an allowance of `excess_bytes` that fits the largest request."""
 
     def __init__(self, limit_bytes: int, clock: Clock, excess_bytes: int = 104857600) -> None:
         self.limit_bytes = limit_bytes
@@ -47,8 +48,8 @@ class RequestMemory:
         self._waiting: dict[Holder, int] = {}  # missing bytes
         self._is_smallest_next = True
         self._favoured: Holder | None = None
-        self._silent_ms = 0.0  # of the favoured connection
-        self._has_grown = False  # the favoured request, since it is favoured
+        self._silent_ms = 0.0  # how long the favoured connection has been silent
+        self._has_grown = False  # whether the favoured request has grown since it was chosen
         self._timer: Timer | None = None
 
     @property
@@ -75,10 +76,10 @@ class RequestMemory:
     # -- incomplete requests --
 
     def hold(self, holder: Holder, size: int, missing: int = 0) -> bool:
-        """An incomplete request has `size` bytes and `missing` more to come; 0 and 0 if it is complete or its
-        connection is closed.
+        """Record that an incomplete request holds `size` bytes and needs `missing` more.
 
-        Returns False if `holder` must not read until `resume_reading`.
+        Pass 0 for both when it is complete or its connection has closed. Returns False if `holder` must stop reading
+        until `resume_reading` is called.
         """
         change = size - self._arriving.pop(holder, 0)
         self.used_bytes += change
@@ -101,7 +102,7 @@ class RequestMemory:
         return holder not in self._waiting
 
     def _resume_waiting(self) -> None:
-        """Resume waiting connections in order, as far as there is memory. Then favour one of the others."""
+        """Resume waiting connections in order while there is memory, then favour one of those still waiting."""
         waiting = self._waiting
         room = -(-(self.limit_bytes - self.used_bytes) // READ_BYTES)
         while waiting and room > 0:
@@ -118,7 +119,7 @@ class RequestMemory:
 
     def _favour_next(self) -> None:
         if self._is_full and self.used_bytes - self._arriving_bytes >= self._excess_bytes:
-            return  # requests that are being served hold most of it, and will release it
+            return  # requests being served hold most of the excess, and will release it
         waiting = self._waiting
         self._favoured = min(waiting, key=waiting.__getitem__) if self._is_smallest_next else next(iter(waiting))
         self._is_smallest_next = not self._is_smallest_next

@@ -1,4 +1,4 @@
-"""The listeners of a node. They are opened at the start, and follow changes of `listeners` while the broker runs."""
+"""Opens a node's listeners at startup, and applies dynamic changes of `listeners` while the broker runs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ REQUEST_MEMORY_BYTES: Final = 512 * 1024 * 1024
 
 
 class NodeListeners:
-    """Listeners for clients and for controllers; `read_done` is called after each read event."""
+    """All client and controller listeners of a node. `read_done` is called after each read event."""
 
     def __init__(self, broker: Broker, network: Network, read_done: Callable[[], None]) -> None:
         config = broker.config
@@ -77,7 +77,7 @@ class NodeListeners:
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
         self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
-        """By name, the stored `listeners` (None: no entry) that this start has replaced by its own."""
+        """The dynamic `listeners` entries that the static ones override since startup, by name. None means no entry."""
         follow_stores(broker)
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
@@ -107,14 +107,16 @@ class NodeListeners:
         )
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
-        """Two listeners can share a port if one is IPv4 and the other IPv6. Then the first must leave ::1 alone."""
+        """Return the host to bind. If an IPv4 and an IPv6 listener share a port, neither may bind the
+        other's address.
+        """
         ports = [each.port for each in (*self._configured, *self._broker.config.listeners.controller)]
         return ExactHost(endpoint.host) if endpoint.port and ports.count(endpoint.port) > 1 else endpoint.host
 
-    # -- for those who look at it --
+    # -- inspection --
 
     def connections(self) -> list[tuple[str, Connection]]:
-        """Those of clients and other brokers, with the names of their listeners."""
+        """Return the connections of clients and other brokers, each with its listener's name."""
         return [(listener.name, each) for listener in self._brokers.values() for each in listener.connections]
 
     @property
@@ -124,16 +126,17 @@ class NodeListeners:
 
     @property
     def guards(self) -> dict[str, Guard | None]:
-        """The TLS and SASL of the open listeners by name; None for PLAINTEXT."""
+        """The TLS and SASL state of each open listener by name, or None for a PLAINTEXT listener."""
         return {listener.name: self._guards[listener.name] for listener in self.all}
 
-    # -- at the start --
+    # -- startup --
 
     async def open_for_controllers(self, *, with_fixed_ports: bool) -> dict[str, int]:
-        """Open the controller listeners with a fixed port, or those with port 0. Returns the ports by listener name.
-        Raises OSError.
+        """Open either the controller listeners with a fixed port or those with port 0. Return the ports by listener
+        name.
 
-        Those with port 0 come first, before the quorum has started. Their connections wait until the others open.
+        Listeners with port 0 are opened first, before the quorum starts, and their connections wait until the second
+        call. Raises OSError.
         """
         ports = {}
         for listener in self._controllers:
@@ -149,7 +152,10 @@ class NodeListeners:
         return ports
 
     async def _start_for_controllers(self, listener: Listener, endpoint: ConfiguredEndpoint) -> int:
-        """Port 0 is that of the last start if it is free: other members of the cluster look for this node there."""
+        """Start a controller listener.
+
+        For port 0, reuse the last run's port if it is free, because other nodes know it.
+        """
         host = self._host_to_bind(endpoint)
         if not endpoint.port and (last := self._broker.metadata.voter_ports.get(endpoint.name)):
             try:
@@ -160,7 +166,7 @@ class NodeListeners:
         return await listener.start(host, endpoint.port)
 
     def _would_be_a_way_in(self, endpoint: ConfiguredEndpoint) -> bool:
-        """Whether a listener that the user has not asked for would serve those whom another listener refuses."""
+        """Return whether this automatically added listener would let clients bypass another listener's TLS or SASL."""
         config = self._broker.config
         is_added = config.has_added_listener and endpoint == config.listeners.controller[-1]
         return is_added and not endpoint.security_protocol.startswith("SASL_") and self._is_protected
@@ -170,7 +176,7 @@ class NodeListeners:
         return any(each.security_protocol != PLAINTEXT for each in self._broker.config.listeners.broker)
 
     def _log_port(self, endpoint: ConfiguredEndpoint, port: int) -> None:
-        """Those who protect a listener want to know all ports."""
+        """Log the listener's port if any listener is secured, because the user then needs to know all open ports."""
         if self._is_protected:
             address = address_text(endpoint.host or "0.0.0.0", port)
             log.info("listener %s: %s with %s", endpoint.name, address, endpoint.security_protocol)
@@ -196,7 +202,10 @@ class NodeListeners:
         return opened
 
     def _may_serve_other_machines(self) -> bool:
-        """The only voter in a container stays localhost, where its host reaches the mapped port."""
+        """Return whether to register this machine's name instead of localhost.
+
+        A sole voter in a container keeps localhost, where the container's host reaches the mapped port.
+        """
         config = self._broker.config
         if has_other_machines(config):
             return True
@@ -223,7 +232,7 @@ class NodeListeners:
     # -- while the broker runs --
 
     def reconfigure(self, image: MetadataImage) -> None:
-        """Apply the dynamic settings of this broker: `listeners` and limits of connections."""
+        """Apply this broker's dynamic `listeners` setting and connection limits."""
         if not self._is_admitting:
             return
         broker = self._broker
@@ -242,11 +251,11 @@ class NodeListeners:
             self._changing = spawn(self._change(), "apply the new listeners", self._change_failed)
 
     def _change_failed(self, error: Exception) -> None:
-        """Let the next change of the settings try again."""
+        """Allow the next config change to retry."""
         self._changing = None
 
     def _protocols(self, layers: Layers) -> Mapping[str, str]:
-        """The security protocols by listener name, with the dynamic setting. Raises ConfigError."""
+        """Return the security protocols by listener name, including dynamic changes. Raises ConfigError."""
         config = self._broker.config
         text = layers.dynamic_broker.get(PROTOCOL_MAP)
         if text is None:
@@ -254,9 +263,10 @@ class NodeListeners:
         return config.changed(layers.dynamic_default, layers.dynamic_broker).listeners.security_protocols
 
     def _current(self, stored: list[ConfiguredEndpoint]) -> tuple[ConfiguredEndpoint, ...]:
-        """The listeners to serve. A value from before the start moves no listener, as in Kafka.
+        """Return the listeners to serve, given the `stored` value of the dynamic setting.
 
-        Nor does it close the listeners that the start has announced: the first, and the one for other brokers.
+        As in Kafka, a value stored before this startup does not move a statically configured listener. Nor does it
+        close the first listener or the inter-broker listener, which startup has already announced.
         """
         listeners = self._broker.config.listeners
         static = {each.name: each for each in listeners.broker}
@@ -303,6 +313,6 @@ class NodeListeners:
 
 
 def _registered(advertised: ConfiguredEndpoint, bound: ConfiguredEndpoint, port: int) -> Endpoint:
-    """The endpoint to register for a listener. `port` replaces port 0."""
+    """Return the endpoint to register for a listener. `port` replaces port 0."""
     host = advertised_host(advertised.host, bound.host)
     return Endpoint(advertised.name, host, advertised.port or port, SECURITY_PROTOCOLS[advertised.security_protocol])

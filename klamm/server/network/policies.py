@@ -1,4 +1,4 @@
-"""What decides on requests besides their handlers, and who watches them."""
+"""The policies that apply to requests besides their handlers: authorization, quotas, fault rules and observers."""
 
 from __future__ import annotations
 
@@ -17,21 +17,24 @@ if TYPE_CHECKING:
 
 
 class Observer(Protocol):
-    """Watches requests, for metrics or the console. Those that it wants cannot take the shortcut."""
+    """Watches requests, for metrics or the console. Observed requests cannot take the fast path."""
 
     def wants(self, context: RequestContext) -> bool:
-        """Whether it watches the next request with this header."""
+        """Return whether to observe the next request with this header."""
         ...
 
     def began(self, call: Call) -> None: ...
 
     def ended(self, call: Call, response: Message | None) -> None:
-        """`response` is None if there is none, or if the connection is closed instead."""
+        """Called when a request completes.
+
+        `response` is None if there is none, or if the connection is closed instead.
+        """
         ...
 
 
 class Policies(NamedTuple):
-    """Those of one node. What is None allows everything. Each change creates a new object."""
+    """The policies of one node. A field that is None imposes nothing. Each change creates a new object."""
 
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
@@ -39,7 +42,7 @@ class Policies(NamedTuple):
     observers: tuple[Observer, ...] = ()
 
     def of(self, context: RequestContext) -> Policies:
-        """Without the quotas and fault rules that concern no request with this header."""
+        """Return these policies without the quotas and fault rules that cannot apply to requests with this header."""
         quotas, faults = self.quotas, self.faults
         if quotas is not None and not quotas.limits(context):
             quotas = None

@@ -1,7 +1,8 @@
-"""Native code that serves the ordinary Produce requests of a read event, in front of the dispatcher.
+"""The Python side of the native fast path for Produce requests, which runs before the dispatcher.
 
-It completes a request with the same response and the same bytes in the log, or declines it before any effect.
-`klamm/native/produce.c` says what is ordinary. It reads the slots of this class, so that it needs hardly any Python.
+The native code either completes a request, with the same response and log bytes as the Python path, or declines it
+before it has any effect. `klamm/native/produce.c` defines which requests qualify. It reads this class's slots directly,
+so that it hardly calls into Python.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class ProduceShortcut:
-    """For the requests of one connection that have this header."""
+    """The state that the native code needs for one connection's Produce requests with one header."""
 
     __slots__ = (
         "_policies", "broker", "fd", "header", "now_ms", "open_small", "partitions", "real_file", "size_max",
@@ -36,9 +37,9 @@ class ProduceShortcut:
         self.open_small, self.real_file = open_small, RealFile
 
     def is_undisturbed(self) -> bool:
-        """Whether no quota, fault rule or observer concerns the next requests. Asked if the node has policies."""
+        """Return whether no quota, fault rule or observer applies. Native code calls this if the node has policies."""
         return self._policies.undisturbed(self.header) is not None
 
     def allows_topic(self, topic: str | bytes) -> bool:
-        """Asked if the node has policies."""
+        """Return whether the ACLs allow producing to `topic`. Native code calls this if the node has policies."""
         return self.header.policies.authorizer is None or self._policies.allows_topic(self.header, topic)

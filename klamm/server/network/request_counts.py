@@ -1,4 +1,4 @@
-"""How many requests a node has served, by API and version."""
+"""Counts the requests that a node has served, by API and version."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
 
 _FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
-"""The client id of a follower, in Kafka as well."""
+"""The pattern of a follower's client id, which is the same in Kafka."""
 _OTHER_WORK: Final = "klamm-node-"
-"""How the client ids of a node's other requests to brokers begin."""
+"""The client id prefix of all other requests that nodes send to brokers."""
 
 
 class RequestCount:
-    """Shared by all connections, so that counting is a single addition."""
+    """A request counter. All connections share it, so that counting is a single addition."""
 
     __slots__ = ("requests",)
 
@@ -26,18 +26,18 @@ class RequestCount:
 
 
 class RequestCounts:
-    """`by_key`: (API key, version, whether a follower sends it) -> its count."""
+    """A node's request counters. The key of `by_key` is (API key, version, whether the sender is a follower)."""
 
     def __init__(self) -> None:
         self.by_key: dict[tuple[int, int, bool], RequestCount] = {}
         self.watch: Callable[[RequestContext, object], None] | None = None
-        """Gets the result of each request: a response, a Reply with one, or the error that closes the connection.
+        """A callback for each request's result: a response, a Reply for one, or the error that closes the connection.
 
-        Unlike an `Observer` it leaves requests on the shortcut, and misses the responses that are encoded already.
+        Unlike an `Observer`, it keeps requests on the fast path, but it misses responses that are already encoded.
         """
 
     def of(self, api_key: int, version: int, client_id: str | None) -> RequestCount:
-        """The counter for requests with this header."""
+        """Return the counter for requests with this header."""
         return self.by_key.setdefault((api_key, version, is_follower(client_id)), RequestCount())
 
 
@@ -50,5 +50,5 @@ def is_node(client_id: str | None) -> bool:
 
 
 def is_service(client_id: str | None) -> bool:
-    """Whether a node sends the request, also for a user of its HTTP services."""
+    """Return whether the client id is that of a node or one of its HTTP services."""
     return is_node(client_id) or client_id in ("klamm-rest", "klamm-console")

@@ -1,4 +1,4 @@
-"""The bytes of responses: few chunks, however many fields they have; large byte fields are never copied."""
+"""Encodes responses into a few chunks, however many fields they have, without copying large byte fields."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""A request may name one thing a million times: its response must not take all of the memory."""
+"""The maximum response size. A request can list one item a million times, and its response must not exhaust memory."""
 _JOIN_BELOW_BYTES: Final = 65536
 _COPY_BELOW_BYTES: Final = 16384
 """Larger chunks are sent as they are."""
@@ -32,7 +32,7 @@ Encoded = list[RecordBytes]
 
 
 def encode_response(response: Message, version: int, correlation_id: int, header_version: int) -> Encoded:
-    """The chunks of a response that is known to be short, apart from the records in it. Raises ProtocolError."""
+    """Encode a response that is known to be short apart from its records. Raises ProtocolError."""
     parts: list[RecordBytes] = [b""]
     response.encode_to(parts, version)
     size = sum(map(len, parts))
@@ -43,7 +43,7 @@ def encode_response(response: Message, version: int, correlation_id: int, header
 def encode_long_response(
     response: Message, route: Route, version: int, correlation_id: int, request: Message | None
 ) -> Work[Encoded]:
-    """The chunks of any response; an error's when it cannot be sent. Raises ProtocolError when that cannot either."""
+    """Encode a response of any size, or an error response if that fails. Raises ProtocolError if both fail."""
     try:
         return (yield from _encode(response, route, version, correlation_id))
     except KafkaError as error:
@@ -74,7 +74,7 @@ def _encode(response: Message, route: Route, version: int, correlation_id: int) 
 
 
 def decoded_response(response: Message | bytes, route: Route, version: int) -> Work[Message]:
-    """The response as a client reads it. Handlers may have encoded it, or the elements of its arrays."""
+    """Return the response fully decoded. A handler may have pre-encoded all of it or some of its array elements."""
     if isinstance(response, Message):
         if not (yield from _has_encoded_parts(response)):
             return response
@@ -100,15 +100,15 @@ def _has_encoded_parts(response: Message) -> Work[bool]:
 
 
 def too_large() -> KafkaError:
-    """What a request is refused with whose response would exceed RESPONSE_BYTES_MAX."""
+    """Return the error for a request whose response would exceed RESPONSE_BYTES_MAX."""
     return KafkaError(errors.INVALID_REQUEST, f"the response would be larger than {RESPONSE_BYTES_MAX} bytes")
 
 
 def _joined(parts: list[RecordBytes]) -> Encoded:
-    """The same bytes, with neighbouring small parts in one."""
+    """Join runs of small parts into single chunks, and leave large parts uncopied."""
     chunks: Encoded = []
     begin = 0
-    for at in compress(count(), map(_COPY_BELOW_BYTES.__le__, map(len, parts))):  # the large ones
+    for at in compress(count(), map(_COPY_BELOW_BYTES.__le__, map(len, parts))):  # the indexes of the large parts
         if begin < at:
             chunks.append(b"".join(parts[begin:at]))
         chunks.append(parts[at])

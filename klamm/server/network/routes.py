@@ -1,6 +1,6 @@
-"""Routes: a row of the API table with the messages and the handler of its API.
+"""A route combines a row of the API table with the API's message classes and handler.
 
-These are imported when the first request of the API comes.
+Those are imported when the API's first request arrives.
 """
 
 from __future__ import annotations
@@ -25,21 +25,21 @@ if TYPE_CHECKING:
     from klamm.server.network.request_counts import RequestCount
 
 HandlerResult = Message | bytes | Reply[Any] | Generator[Any, Any, Any] | None
-"""The response, or its encoded body, or a Reply that resolves with it; None: there is none.
+"""What a handler returns: the response, its encoded body, a Reply that resolves with either, or None for no response.
 
-A generator is a long request in steps: see `klamm/runtime/steps.py`.
+A handler that may take long is a generator that yields between steps; see `klamm/runtime/steps.py`.
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
 SmallRequest = tuple[Any, ...]
-"""The values of a small request of the most common form. The first is the topic that it names (name or id) or None."""
+"""The fields of a small request in its most common form. The first item is its topic's name or id, or None."""
 ReadSmall = Callable[[memoryview, int, int], SmallRequest | None]
-"""(frame, start of the body, version) -> the request; None: it has another form."""
+"""A fast parser, called with (frame, body offset, version). It returns None if the request has another form."""
 HandleSmall = Callable[["Broker", "RequestContext", Any], HandlerResult]
-"""Does what the handler does, without an object for each part of the request."""
+"""A fast handler for a `SmallRequest`, which avoids creating message objects."""
 
 _SHORT_RESULTS: Final = 256
 _Arrays = tuple[tuple[str, "_Arrays"], ...]
-"""The arrays of a struct, each with those of its elements."""
+"""The names of a struct's array fields, each paired with the array fields of its elements."""
 
 
 def _arrays(struct: type[Struct]) -> _Arrays:
@@ -48,13 +48,13 @@ def _arrays(struct: type[Struct]) -> _Arrays:
 
 
 def _left(struct: Struct, arrays: _Arrays, room: int) -> int:
-    """What is left of `room` for elements of arrays; below 0 there are more."""
+    """Subtract the number of array elements in `struct` from `room`. The result is negative if they do not fit."""
     for name, inner in arrays:
         elements = getattr(struct, name)
         if not elements:
             continue
         room -= len(elements)
-        if room < 0 or type(elements) is not list:  # one that is encoded already needs the codec in steps
+        if room < 0 or type(elements) is not list:  # a pre-encoded array needs the stepwise encoder
             return -1
         if inner:
             for element in elements:
@@ -88,7 +88,7 @@ class Route:
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
         self.is_pipelined = row.is_pipelined
         self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
-        """The largest frame that needs no `Call`. Requests of Produce are mostly records."""
+        """The largest frame that can be served without a `Call`. It is higher for Produce, which is mostly records."""
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1
         """The first version whose response header has tagged fields."""
@@ -104,16 +104,16 @@ class Route:
         self.handle_small: HandleSmall = getattr(handler, "handle_small", self.handle)
 
     def is_short(self, response: Message) -> bool:
-        """Whether the response to a small request can be encoded in one step."""
+        """Return whether the response to a small request can be encoded in one step."""
         return self.has_short_responses or _left(response, self._arrays, _SHORT_RESULTS) >= 0
 
 
 class KnownHeader:
-    """A request header with its route and context. Requests that differ only in the correlation id share it.
+    """A cached request header, with its route and context. Requests that differ only in the correlation id share it.
 
-    `data` is the header after that id, up to `body_at`. `policies` is the part of `node_policies` that concerns these
-    requests. `allowed` has the topics for which small requests were authorized, by the ACLs at `allowed_offset` of the
-    metadata.
+    `data` is the raw header from after the correlation id up to `body_at`. `policies` is the subset of `node_policies`
+    that applies to these requests. `allowed` caches the topics for which small requests were authorized, and is valid
+    while the metadata offset is `allowed_offset`.
     """
 
     __slots__ = (
@@ -124,7 +124,7 @@ class KnownHeader:
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
         self.context = self.direct_context = context
-        """The second is for requests that need no `Call`."""
+        """`direct_context` is used for requests on the fast path, which have no `Call`."""
         self.count = count
         self.version = context.api_version
         self.data = data
@@ -138,7 +138,7 @@ _loaded: dict[tuple[int, int], Route] = {}
 
 
 def find_route(key: int, listener: int) -> Route | None:
-    """The route of an API on that kind of listener (`apis.BROKER` or `apis.CONTROLLER`); None if it is not served."""
+    """Return an API's route for a listener type (`apis.BROKER` or `apis.CONTROLLER`), or None if it is not served."""
     route = _loaded.get((key, listener))
     if route is None and (row := find_row(key, listener)) is not None:
         known = row

@@ -1,6 +1,6 @@
-"""Requests that list independent elements: the handler gets a few at a time, and their results are joined.
+"""Splits a request with many independent elements into chunks, calls the handler for each, and joins the results.
 
-So handlers need no care for long lists, and only the encoded results are kept.
+Handlers thus need no special code for long lists, and only the encoded results are kept in memory.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def handle_in_portions(
     handle: Callable[[Any], HandlerResult],
     is_wanted: Callable[[], bool],
 ) -> Work[HandlerResult]:
-    """The result of `handle` for a request of any size. It has taken effect when this returns."""
+    """Call `handle` on the request, in chunks if it is large. The request has taken effect when this returns."""
     split = route.row.split
     if split is not None and version >= split.since and len(getattr(request, split.elements)) > ELEMENTS_PER_STEP:
         joined: Message | None = yield from _join(split, handle, request, version, is_wanted)
@@ -43,7 +43,7 @@ def handle_in_portions(
 def _join(
     split: Split, handle: Callable[[Any], HandlerResult], request: Any, version: int, is_wanted: Callable[[], bool]
 ) -> Work[Any]:
-    """The response to the whole request, with encoded results; None once it is not wanted any more."""
+    """Handle the request in chunks and return the joined response, or None once `is_wanted` returns false."""
     elements = getattr(request, split.elements)
     if split.is_distinct:
         elements = list(dict.fromkeys(elements))
@@ -66,7 +66,7 @@ def _join(
 
 
 def completed(result: HandlerResult) -> Work[Any]:
-    """What a handler's result becomes in the end: a Message, bytes or None."""
+    """Wait for a handler's final result, which is a Message, bytes or None."""
     if isinstance(result, GeneratorType):
         result = yield from result
     if isinstance(result, Reply):

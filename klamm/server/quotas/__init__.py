@@ -1,4 +1,4 @@
-"""Limits the connections of clients and the rates of their requests, and throttles replication.
+"""Quotas: limits on client connections and request rates, and replication throttles.
 
 Begin with `client_quotas.py`.
 """

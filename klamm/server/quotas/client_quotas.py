@@ -1,4 +1,4 @@
-"""The quotas of users and clients (KIP-13, KIP-55, KIP-124, KIP-599), as the metadata has them."""
+"""Enforces the user and client quotas that are stored in the metadata (KIP-13, KIP-55, KIP-124, KIP-599)."""
 
 from __future__ import annotations
 
@@ -27,27 +27,27 @@ TIME: Final = "request_percentage"
 MUTATIONS: Final = "controller_mutation_rate"
 KEYS: Final = frozenset({PRODUCER, CONSUMER, TIME, MUTATIONS})
 _RATES_KEPT: Final = 10_000
-"""With more clients, the rates of inactive ones are removed."""
+"""Once this many rates are tracked, those of inactive clients are dropped."""
 
 Limits = Mapping["QuotaEntity", Mapping[str, float]]
 
 
 class Windows(NamedTuple):
-    """`quota.window.num` and `quota.window.size.seconds`."""
+    """The number and length of the sampling windows (`quota.window.num` and `quota.window.size.seconds`)."""
 
     number: int
     size_ms: float
 
 
 class _Client(NamedTuple):
-    """Who shares a quota; "" stands for all users or clients."""
+    """The clients that share one quota. "" stands for all users or all client ids."""
 
     user: str
     client_id: str
 
 
 def limit_of(limits: Limits, key: str, user: str, client_id: str) -> tuple[_Client, float] | None:
-    """The most specific quota for a client, and those who share it. None without one."""
+    """Return the most specific quota for a client as (who shares it, limit), or None if there is none."""
     for entity, shared_by in (
         (((CLIENT_ID, client_id), (USER, user)), _Client(user, client_id)),
         (((CLIENT_ID, None), (USER, user)), _Client(user, client_id)),
@@ -64,12 +64,14 @@ def limit_of(limits: Limits, key: str, user: str, client_id: str) -> tuple[_Clie
 
 
 class MetadataQuotas:
-    """A `ClientQuotas`."""
+    """Implements `ClientQuotas` with the quotas from the metadata."""
 
     def __init__(
         self, clock: Clock, limits: Callable[[], Limits], windows: Windows, mutations: Windows, is_lenient: bool = False
     ) -> None:
-        """`is_lenient`: a fetch over the quota gets its records, and the client waits afterwards."""
+        """With `is_lenient`, a fetch that exceeds the quota still gets its records, and the client is
+        throttled after.
+        """
         self._is_lenient = is_lenient
         self._clock, self._limits, self._windows, self._mutation_windows = clock, limits, windows, mutations
         self._rates: dict[tuple[str, _Client], Rate] = {}
@@ -88,7 +90,7 @@ class MetadataQuotas:
             waits.append(self._excess_ms(PRODUCER, user, client_id, usage.request_bytes))
         elif quota is Quota.FETCH:
             waits.append(self._excess_ms(CONSUMER, user, client_id, _fetched_bytes(usage.response)))
-            # A request over HTTP has no connection. Its records stay, and its response waits.
+            # An HTTP request has no connection to mute. It keeps its records, and its response is delayed.
             is_withheld = not self._is_lenient and context.api_key == apis.FETCH and context.connection_id >= 0
             if round(max(waits)) and is_withheld:
                 self._withhold(user, client_id, usage.response)
@@ -103,7 +105,7 @@ class MetadataQuotas:
         return found[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
 
     def _withhold(self, user: str, client_id: str, response: Any) -> None:
-        """As in Kafka, a throttled fetch has no records, and they do not count."""
+        """Remove the records from a throttled fetch response and do not count them, as Kafka does."""
         if (found := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
             self._rates[CONSUMER, found[0]].take_back(_fetched_bytes(response))
         for topic in getattr(response, "responses", ()):
@@ -154,13 +156,13 @@ class MetadataQuotas:
 
 
 def _is_from_follower(request: Any) -> bool:
-    """Followers have quotas of their own (KIP-73). A late one would leave the ISR."""
+    """Return whether a follower sent the fetch. Followers have their own throttles (KIP-73) and must not lag."""
     state = getattr(request, "replica_state", None)
     return state is not None and (request.replica_id >= 0 or state.replica_id >= 0)
 
 
 def _fetched_bytes(response: Any) -> int:
-    """The size of a response, which is mostly that of its records."""
+    """Return the approximate size of a fetch response, which consists mostly of records."""
     if isinstance(response, bytes):
         return len(response)
     topics = getattr(response, "responses", None) or ()

@@ -1,4 +1,4 @@
-"""The limits of connections in the current settings, dynamic ones included."""
+"""Reads the connection limits from the current settings, including dynamic ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def connection_limits(settings: Settings, image: MetadataImage, listeners: Iterable[str]) -> Limits:
-    """Those of a broker, and of its listeners by their names."""
+    """Return the connection limits of the broker and of the named listeners."""
     layers = settings.layers(image, BROKER_RESOURCE, "")
     broker = Limit(layers.integer("max.connections"), layers.integer("max.connection.creation.rate"))
     overrides = layers.broker_value("max.connections.per.ip.overrides")
@@ -35,7 +35,7 @@ def connection_limits(settings: Settings, image: MetadataImage, listeners: Itera
 
 
 def _limit_of(layers: Layers, listener: str, broker: Limit) -> Limit:
-    """`listener.name.NAME.KEY` hides KEY."""
+    """Return a listener's limit. `listener.name.NAME.KEY` overrides the broker-wide KEY."""
     prefix = f"listener.name.{listener.lower()}"
     connections = layers.broker_text(f"{prefix}.max.connections")
     rate = layers.broker_text(f"{prefix}.max.connection.creation.rate")

@@ -1,8 +1,9 @@
-"""Limits of connections, and of new ones a second (KIP-402, KIP-612).
+"""Limits the number of connections and their creation rate (KIP-402, KIP-612).
 
-As in Kafka an address that has its maximum is refused, while a listener that is full, or that takes connections too
-fast, accepts no more for now: clients wait. The listener for other brokers is not held back by the broker's limits, if
-it is not the only one: for each connection beyond them, another listener closes the one that was idle for longest.
+As in Kafka, a connection from an address that is at its limit is rejected. A listener that is full, or that is
+accepting too fast, pauses instead, so its clients wait. The inter-broker listener is exempt from the broker-wide limits
+unless it is the only listener. For each of its connections over the limit, another listener closes its longest-idle
+connection.
 """
 
 from __future__ import annotations
@@ -26,26 +27,26 @@ UNLIMITED: Final = 0x7FFFFFFF
 _IPV4_IN_IPV6: Final = bytes(10) + b"\xff\xff"
 _WARN_AGAIN_MS: Final = 60000
 _RATES_KEPT: Final = 1000
-"""With more addresses, the rates of inactive ones are removed."""
+"""Once this many addresses are tracked, the rates of inactive ones are dropped."""
 
 
 class Limit(NamedTuple):
-    """`max.connections` and `max.connection.creation.rate`, of a broker or a listener."""
+    """The `max.connections` and `max.connection.creation.rate` of a broker or listener."""
 
     connections: int = UNLIMITED
     rate: int = UNLIMITED
 
 
 class Limits(NamedTuple):
-    """The current settings. A listener that is not in `listeners` has the broker's limit."""
+    """All connection limits of a node. A listener that is not in `listeners` has the broker's limit."""
 
     broker: Limit = Limit()
     listeners: Mapping[str, Limit] = {}
     per_address: int = UNLIMITED
     overrides: Mapping[str, int] = {}
-    """`per_address` for single hosts."""
+    """Overrides of `per_address` for individual hosts."""
     address_rates: Mapping[str, int] = {}
-    """`connection_creation_rate` of addresses, "" for all others."""
+    """The `connection_creation_rate` quota by address. The key "" is the default for all other addresses."""
 
 
 class Acceptor(Protocol):
@@ -58,12 +59,12 @@ class Acceptor(Protocol):
     def resume(self) -> None: ...
 
     def shrink(self, count: int) -> None:
-        """Close connections that were idle for longest, so that `count` stay open."""
+        """Close the longest-idle connections until only `count` are open."""
         ...
 
 
 class _Listener:
-    """The counts of one listener."""
+    """The connection count and creation rate of one listener."""
 
     def __init__(self, door: Acceptor, rate: Rate) -> None:
         self.door = door
@@ -72,11 +73,11 @@ class _Listener:
         self.is_paused = False
         self.warned_ms = float("-inf")
         self.timer: Timer | None = None
-        """Runs while the rate is exceeded."""
+        """The timer that is active while the listener is paused for exceeding the rate."""
 
 
 class ConnectionQuotas:
-    """The connections of one broker or controller: as in Kafka, each counts its own."""
+    """Counts and limits the connections of one broker or controller. As in Kafka, the two roles count separately."""
 
     def __init__(
         self,
@@ -103,7 +104,7 @@ class ConnectionQuotas:
         return Rate(self._window_count, self._window_ms)
 
     def reconfigure(self, limits: Limits) -> None:
-        """Use other limits from now on, also for open connections."""
+        """Apply new limits, including to connections that are already open."""
         self._limits = limits
         self._overrides = {address: n for host, n in limits.overrides.items() if (address := canonical(host))}
         names = {host: n for host, n in limits.overrides.items() if not canonical(host)}
@@ -115,7 +116,7 @@ class ConnectionQuotas:
         self._check_all()
 
     async def _resolve(self, names: Mapping[str, int]) -> None:
-        """Overrides may name hosts; as in Kafka they count for the first address that these have now."""
+        """Resolve host names in the overrides. As in Kafka, an override applies to the name's first current address."""
         for name, count in names.items():
             try:
                 found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
@@ -127,11 +128,11 @@ class ConnectionQuotas:
     # -- listeners --
 
     def add(self, name: str, door: Acceptor) -> None:
-        """A listener opens."""
+        """Start tracking a listener that has opened."""
         self._listeners[name] = _Listener(door, self._new_rate())
 
     def remove(self, name: str) -> None:
-        """A listener has closed. Its connections still count until they end."""
+        """Stop tracking a closed listener. Its connections count until they close."""
         listener = self._listeners.pop(name, None)
         if listener is not None and listener.timer is not None:
             listener.timer.cancel()
@@ -139,7 +140,7 @@ class ConnectionQuotas:
     # -- connections --
 
     def accepted(self, name: str) -> None:
-        """A connection was accepted. Call `closed` at its end, even if it is refused."""
+        """Count an accepted connection. Call `closed` when it ends, even if it is then rejected."""
         self._total += 1
         listener = self._listeners.get(name)
         if listener is None:
@@ -163,13 +164,19 @@ class ConnectionQuotas:
         self._check(name, listener)
 
     def admit(self, address: str) -> bool:
-        """Count a connection of `address` (`canonical`); False if that has too many. Call `left` in either case."""
+        """Count a connection from a `canonical` address.
+
+        Return False if it has too many. Either way, call `left` later.
+        """
         count = self._addresses.get(address, 0)
         self._addresses[address] = count + 1
         return count < self._overrides.get(address, self._limits.per_address)
 
     def excess_ms(self, address: str) -> float:
-        """For how long an address has exceeded its rate of new connections; if so, this one does not count."""
+        """Count a new connection against the address's rate.
+
+        If it is over, do not count it and return the throttle time.
+        """
         rates = self._limits.address_rates
         rate_max = rates.get(address, rates.get("", UNLIMITED)) if rates else UNLIMITED
         if rate_max >= UNLIMITED:
@@ -185,14 +192,14 @@ class ConnectionQuotas:
         return excess_ms
 
     def left(self, address: str) -> None:
-        """A connection that `admit` has counted is closed."""
+        """Uncount a closed connection that `admit` has counted."""
         if self._addresses[address] == 1:
             del self._addresses[address]
         else:
             self._addresses[address] -= 1
 
     def closed(self, name: str) -> None:
-        """A connection of a listener is closed."""
+        """Uncount a listener's closed connection."""
         self._total -= 1
         listener = self._listeners.get(name)
         if listener is not None:
@@ -232,7 +239,7 @@ class ConnectionQuotas:
         self._close_excess()
 
     def _close_excess(self) -> None:
-        """The broker has too many: close those that were idle for longest, on the listener with the most."""
+        """If the broker has too many connections, close the longest-idle ones, starting with the fullest listener."""
         excess = self._total - self._limits.broker.connections
         if excess <= 0:
             return
@@ -245,7 +252,7 @@ class ConnectionQuotas:
 
 
 def canonical(host: str) -> str:
-    """An address in the form of the system, IPv4 also from an IPv6 socket; "" for a host name."""
+    """Return an IP address in canonical form, with IPv4-mapped addresses as IPv4. Return "" for a host name."""
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             packed = socket.inet_pton(family, host.partition("%")[0])

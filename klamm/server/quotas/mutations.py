@@ -1,6 +1,7 @@
-"""The quota for partitions that clients create and delete (KIP-599).
+"""The controller mutation quota, which limits how fast clients create and delete partitions (KIP-599).
 
-New requests get an error for each topic that is too much. Older ones are served, and their client has to wait.
+In newer API versions, each topic over the quota gets an error. Older versions are served in full, and the client is
+throttled afterwards.
 """
 
 from __future__ import annotations
@@ -20,21 +21,21 @@ _STRICT_SINCE: Final = {apis.CREATE_TOPICS: 6, apis.CREATE_PARTITIONS: 3, apis.D
 _RESULTS: Final = {apis.CREATE_TOPICS: "topics", apis.CREATE_PARTITIONS: "results", apis.DELETE_TOPICS: "responses"}
 
 Take = Callable[[int], bool]
-"""Counts partitions; False if there are too many."""
+"""Charges a number of partitions to the quota, and returns False if they exceed it."""
 
 
 def is_strict(api_key: int, version: int) -> bool:
-    """Whether the client knows the error THROTTLING_QUOTA_EXCEEDED."""
+    """Return whether this API version supports the error THROTTLING_QUOTA_EXCEEDED."""
     return version >= _STRICT_SINCE[api_key]
 
 
 def split(request: Message, topics: TopicsImage, default_count: int, take: Take) -> tuple[Message, Sequence[Any]]:
-    """The request without the topics that `take` refuses, and the results for these."""
+    """Return the request without the topics that `take` rejects, and the error results for those topics."""
     key = type(request).__schema__.key
     list_name = "topic_names" if getattr(request, "topic_names", None) else "topics"
     allowed, refused = [], []
     for element, known, count in _elements(key, getattr(request, list_name), topics, default_count):
-        if count <= 0 or take(count):  # without partitions, it fails for another reason
+        if count <= 0 or take(count):  # a request that changes no partitions fails for another reason
             allowed.append(element)
         else:
             refused.append(_result(key, element, known))
@@ -47,7 +48,7 @@ def split(request: Message, topics: TopicsImage, default_count: int, take: Take)
 def _elements(
     key: int, rows: Sequence[Any], topics: TopicsImage, default_count: int
 ) -> Iterator[tuple[Any, TopicImage | None, int]]:
-    """Each requested topic, the existing one, and how many partitions change."""
+    """Yield (requested topic, existing topic or None, number of partitions created or deleted)."""
     for row in rows:
         name = row if isinstance(row, str) else row.name
         known = topics.by_id.get(row.topic_id) if name is None else topics.by_name.get(name)

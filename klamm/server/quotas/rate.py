@@ -1,4 +1,4 @@
-"""Rates over the last windows, measured as Kafka does."""
+"""Rate measurement for quotas, with Kafka's sampling windows and token bucket."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ from collections import deque
 
 
 class Rate:
-    """A short burst may be up to ten times as fast: the time counts as at least all windows but one."""
+    """A rate over sampling windows, like Kafka's Rate.
+
+    The elapsed time counts as at least all windows but one. So with the default 11 windows, a one-window burst may run
+    at ten times the limit.
+    """
 
     __slots__ = ("_window_count", "_window_ms", "_windows")
 
     def __init__(self, window_count: int, window_ms: float) -> None:
         self._window_count, self._window_ms = window_count, window_ms
-        self._windows: deque[list[float]] = deque()  # [when it began, amount]
+        self._windows: deque[list[float]] = deque()  # [start time, amount]
 
     def add(self, now_ms: float, amount: float = 1) -> None:
         windows = self._windows
@@ -22,15 +26,15 @@ class Rate:
         windows[-1][1] += amount
 
     def take_back(self, amount: float = 1) -> None:
-        """What was added last does not count."""
+        """Undo the last `add`."""
         self._windows[-1][1] -= amount
 
     def is_over(self, now_ms: float) -> bool:
-        """Whether nothing is in a window."""
+        """Return whether all windows have expired."""
         return not self._windows or now_ms - self._windows[-1][0] >= self._window_count * self._window_ms
 
     def excess_ms(self, now_ms: float, rate_max: float, wait_max_ms: float = math.inf) -> float:
-        """The wait until the rate is down to `rate_max` a second."""
+        """Return how long to wait until the rate drops to `rate_max` per second."""
         windows = self._windows
         while windows and now_ms - windows[0][0] >= self._window_count * self._window_ms:
             windows.popleft()
@@ -42,7 +46,7 @@ class Rate:
 
 
 class TokenBucket:
-    """A limit that is checked before something is counted: a request may exceed it, and the next ones wait."""
+    """A token bucket that can go into debt: one request may overdraw it, and the following ones wait."""
 
     __slots__ = ("_tokens", "_updated_ms")
 
@@ -50,7 +54,7 @@ class TokenBucket:
         self._tokens, self._updated_ms = 0.0, -math.inf
 
     def wait_ms(self, now_ms: float, rate: float, burst: float) -> float:
-        """For how long there are no tokens. `burst`: the most that are kept."""
+        """Refill the bucket up to `burst` tokens, and return how long it will stay in debt."""
         self._tokens = min(burst, self._tokens + rate * (now_ms - self._updated_ms) / 1000)
         self._updated_ms = now_ms
         return max(0.0, -self._tokens / rate * 1000)

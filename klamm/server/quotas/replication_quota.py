@@ -1,7 +1,7 @@
-"""Replication throttles (KIP-73): a limit in bytes a second for configured replicas.
+"""Replication throttles (KIP-73), which limit the bytes per second for configured replicas.
 
-As in Kafka, the rate is measured over a few windows of time. Throttles delay replicas that catch up, never those in
-sync.
+As in Kafka, the rate is measured over several sampling windows. Throttles delay only replicas that are catching up,
+never in-sync ones.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ if TYPE_CHECKING:
 
 LEADER: Final = "leader.replication.throttled"
 FOLLOWER: Final = "follower.replication.throttled"
-"""Prefixes of settings: `.rate` of a broker, `.replicas` of a topic."""
+"""Setting prefixes. `.rate` completes the broker setting, and `.replicas` the topic setting."""
 
 
 class ReplicationQuota:
-    """One direction of one broker. `throttled(topic)` returns a topic's setting: pairs `partition:broker`, or `*`."""
+    """A broker's leader-side or follower-side throttle.
+
+    `throttled(topic)` returns the entries of a topic's `.replicas` setting: `partition:broker` pairs, or `*`.
+    """
 
     def __init__(
         self,
@@ -31,21 +34,21 @@ class ReplicationQuota:
         window_ms: float = 1000,
     ) -> None:
         self.rate_max: float = float("inf")
-        """Bytes a second."""
+        """The limit in bytes per second."""
         self._clock = clock
         self._node_id = str(node_id)
         self._throttled = throttled
         self._window_count, self._window_ms = window_count, window_ms
-        self._windows: deque[tuple[float, int]] = deque()  # (when it began, bytes)
+        self._windows: deque[tuple[float, int]] = deque()  # (start time, bytes)
         self._topics: dict[str, frozenset[str]] = {}
 
     def reconfigure(self, rate_max: float) -> None:
-        """Settings have changed."""
+        """Set a new limit, and drop the cached topic settings."""
         self.rate_max = rate_max
         self._topics.clear()
 
     def is_throttled(self, topic: str, index: int) -> bool:
-        """Whether the setting contains this broker's replica of the partition."""
+        """Return whether this broker's replica of the partition is throttled."""
         partitions = self._topics.get(topic)
         if partitions is None:
             partitions = self._topics[topic] = self._of_this_broker(topic)
@@ -76,7 +79,7 @@ class ReplicationQuota:
 
     @property
     def rate(self) -> float:
-        """Bytes a second over the windows, never over less than all of them but the newest."""
+        """The current rate in bytes per second. The elapsed time counts as at least all windows but one."""
         now_ms = self._clock.monotonic_ms()
         self._forget(now_ms)
         if not self._windows:

@@ -1,4 +1,4 @@
-"""Applies client quotas while there are any. The requests of clients without a quota take the shortcut."""
+"""Enables quota enforcement while the metadata has client quotas. Clients without a quota stay on the fast path."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 
 class ClientQuotaService(Service):
+    """Adds client quotas to the broker's policies, or removes them, as the metadata changes."""
+
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._quotas: MetadataQuotas | None = None
@@ -28,12 +30,15 @@ class ClientQuotaService(Service):
 
     def _apply(self, image: MetadataImage) -> None:
         broker = self._broker
-        # Those of addresses only limit new connections.
+        # IP quotas only limit new connections, so they do not count here.
         has_quotas = any(kind != IP for entity in image.client_quotas for kind, _ in entity)
         broker.change_policies(quotas=self._new() if has_quotas else None)
 
     def _new(self) -> MetadataQuotas:
-        """The rates are kept when quotas change."""
+        """Return the quota tracker, creating it on first use.
+
+        It is reused so that measured rates survive quota changes.
+        """
         if self._quotas is None:
             from klamm.server.quotas.client_quotas import MetadataQuotas
 

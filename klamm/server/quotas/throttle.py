@@ -1,4 +1,6 @@
-"""Client quotas: what a request has used, and how long its client has to wait."""
+"""The interface between request handling and client quotas: what a request has used, and the resulting
+throttle time.
+"""
 
 from __future__ import annotations
 
@@ -20,22 +22,22 @@ R = TypeVar("R")
 
 
 class Quota(Enum):
-    """What a request is counted against, besides the time that it takes."""
+    """The quota that a request is charged to, in addition to the request time quota."""
 
     PRODUCE = auto()
     """The bytes of the request."""
     FETCH = auto()
     """The bytes of the response."""
     REQUEST = auto()
-    """Its time alone."""
+    """Only the request time."""
     CONTROLLER_MUTATION = auto()
-    """The partitions that it creates or deletes."""
+    """The partitions that the request creates or deletes."""
     EXEMPT = auto()
-    """Nothing: nodes of the cluster are not throttled."""
+    """No quota at all, because requests between nodes are not throttled."""
 
 
 class Usage:
-    """What one request has used."""
+    """The resources that one request has used."""
 
     __slots__ = ("_clock", "mutation_ms", "request", "request_bytes", "response", "time_ms")
 
@@ -43,15 +45,15 @@ class Usage:
         self._clock = clock
         self.request_bytes = request_bytes
         self.request: Message | None = None
-        """None for a small request that was not decoded as a whole."""
+        """The decoded request, or None for a small request that was served without message objects."""
         self.response: Message | bytes | None = None
         self.time_ms = 0.0
-        """How long the event loop was busy with it."""
+        """The event loop time spent on the request."""
         self.mutation_ms = 0.0
-        """How long the client has to wait because of the partitions that it creates and deletes."""
+        """The throttle time from the controller mutation quota."""
 
     def measured(self, work: Work[R]) -> Work[R]:
-        """Do `work`, and add up the time of its steps; the time between them does not count."""
+        """Run `work` and add the time of its steps to `time_ms`. Time spent waiting between steps does not count."""
         try:
             waits_for = self._timed(partial(next, work))
         except StopIteration as done:
@@ -70,22 +72,23 @@ class ClientQuotas(Protocol):
     """The quotas of a broker's clients."""
 
     def limits(self, context: RequestContext) -> bool:
-        """Whether the client has any quota."""
+        """Return whether any quota applies to the client."""
         ...
 
     def throttle_ms(self, quota: Quota, context: RequestContext, usage: Usage) -> int:
-        """Count what a request has used; returns for how long its client must not send another one."""
+        """Charge a request's usage to the client, and return its throttle time."""
         ...
 
     def fetch_bytes_max(self, context: RequestContext) -> float:
-        """The largest response to a fetch that the client's quota lets through."""
+        """Return the size of the largest fetch response that the client's quota allows."""
         ...
 
     def admit(
         self, context: RequestContext, usage: Usage, request: Message, topics: TopicsImage, default_count: int
     ) -> tuple[Message, Sequence[Any]]:
-        """Count the partitions that a request creates or deletes.
+        """Charge the partitions that a request creates or deletes to the controller mutation quota.
 
-        Returns it without the topics that are too much, and the results for these. `default_count` is num.partitions.
+        Returns the request without the topics that exceed the quota, and the error results for those topics.
+        `default_count` is num.partitions.
         """
         ...

@@ -1,4 +1,5 @@
-"""The replicas on this broker lead their partitions, or follow the leaders on other brokers.
+"""Partition replication. Each replica on this broker either leads its partition or follows a leader on another broker.
 
-Begin with `replicas.py`, which applies the metadata; `partition.py` is a leader, and `replica_fetcher.py` follows.
+Begin with `replicas.py`, which applies metadata changes. `partition.py` is the leader side, and `replica_fetcher.py`
+the follower side.
 """

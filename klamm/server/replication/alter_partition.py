@@ -1,6 +1,6 @@
-"""ISR changes on their way to the controller, as AlterPartition requests: one at a time for all partitions.
+"""Sends ISR changes to the controller in AlterPartition requests, one request at a time for all partitions.
 
-A change without a result is sent again with the next request. `log/isr.py` has the rules for each error.
+A change that gets no result is resent with the next request. `isr.py` decides how to handle each error.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Result = AlterPartitionResponse.TopicData.PartitionData
 
 
 class IsrChanges:
-    """Changes without a result. `applied` is called when the results of a response have been applied."""
+    """The queue of pending ISR changes, like Kafka's AlterPartitionManager. `applied` is called after each response."""
 
     def __init__(
         self,
@@ -51,8 +51,9 @@ class IsrChanges:
         self._is_closed = False
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
-        """Send `change` with the next request. While an older change of the partition is pending, the new one fails
-        with OPERATION_NOT_ATTEMPTED.
+        """Send `change` with the next request.
+
+        It fails with OPERATION_NOT_ATTEMPTED if the partition has one pending.
         """
         key = partition.topic_id, partition.index
         assert partition.replication is not None
@@ -60,7 +61,7 @@ class IsrChanges:
             partition.replication.refused(change, errors.OPERATION_NOT_ATTEMPTED)
             return
         self._pending[key] = partition, change
-        # In the next turn of the event loop, together with other changes of this turn.
+        # Send it in the next event loop iteration, batched with other changes from this one.
         self._send_after(0)
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""The partitions of coordinators' topics that this broker leads."""
+"""Gives a coordinator access to a partition of its internal topic that this broker leads."""
 
 from __future__ import annotations
 
@@ -16,23 +16,26 @@ if TYPE_CHECKING:
 
 
 class LocalCoordinatorPartition:
-    """A `CoordinatorPartition`."""
+    """Implements `CoordinatorPartition` on top of a `Partition`."""
 
     def __init__(self, partition: Partition, clock: Clock) -> None:
         self._partition = partition
         self._clock = clock
 
     def append(self, batch: bytes) -> tuple[int, int]:
-        """Append one batch; returns its first and last offset. Raises KafkaError."""
+        """Append one batch and return its first and last offset. Raises KafkaError."""
         own = bytearray(batch)
         if native.IS_ON and (offsets := native.c.append_own(self._partition, own, RealFile)) is not None:
             return offsets
         appended = self._partition.append(memoryview(own), self._clock.time_ms(), origin=validation.COORDINATOR)
-        self._partition.wake_followers()  # timers and responses of other brokers lead to appends, too
+        self._partition.wake_followers()  # this append may come from a timer, not from a read event
         return appended.base_offset, appended.last_offset
 
     def read(self, offset: int, max_bytes: int) -> RecordBytes:
-        """Whole batches from the one that holds `offset` on, at least one; empty at the log's end."""
+        """Read whole batches, at least one, starting with the one that contains `offset`.
+
+        Returns nothing at the log end.
+        """
         log = self._partition.log
         return log.read(offset, max_bytes, min_one=True, max_offset=log.log_end_offset, copied=True).data
 
@@ -53,7 +56,7 @@ class LocalCoordinatorPartition:
         return self._partition.log.high_watermark
 
     def on_high_watermark(self, callback: Callable[[int], None]) -> None:
-        """Call `callback(high_watermark)` whenever it advances."""
+        """Call `callback(high_watermark)` whenever the high watermark advances."""
         self._partition.on_high_watermark(callback)
 
     def delete_records(self, offset: int) -> None:

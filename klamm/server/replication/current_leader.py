@@ -1,4 +1,4 @@
-"""The current leader of a partition and its address, for clients that sent a request to another broker (KIP-951)."""
+"""Looks up a partition's current leader and its address, for clients that contacted the wrong broker (KIP-951)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Address(NamedTuple):
 
 
 def current_leader(image: MetadataImage | None, topic: str | bytes, index: int) -> tuple[int, int]:
-    """The leader and leader epoch of a partition, by topic name or id; (-1, -1) if unknown."""
+    """Return a partition's (leader, leader epoch), or (-1, -1) if it is unknown. `topic` is a name or an id."""
     if image is None:
         return -1, -1
     topic_image = image.topics.by_id.get(topic) if isinstance(topic, bytes) else image.topics.by_name.get(topic)
@@ -31,7 +31,7 @@ def current_leader(image: MetadataImage | None, topic: str | bytes, index: int) 
 
 
 def address_of(image: MetadataImage | None, broker_id: int, context: RequestContext) -> Address | None:
-    """The address of a broker for a client; None if the broker is fenced or does not have the client's listener."""
+    """Return a broker's address for a client, or None if the broker is fenced or lacks the client's listener."""
     broker = None if image is None else image.cluster.brokers.get(broker_id)
     if broker is None or broker.fenced:
         return None

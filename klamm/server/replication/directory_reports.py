@@ -1,7 +1,7 @@
-"""Reports to the controller: the log directories of this broker's replicas, and failed directories.
+"""Reports to the controller which log directory holds each replica, and which directories have failed.
 
-Reports are repeated until the controller has accepted them, with Kafka's intervals. Assignments are sent in batches. A
-failure must be accepted within `log.dir.failure.timeout.ms`, otherwise the broker stops.
+Reports are retried with Kafka's intervals until the controller accepts them. Assignments are batched. If a failure
+report is not accepted within `log.dir.failure.timeout.ms`, the broker stops.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ _BACKOFF_MS_MAX: Final = 10_000.0
 _DONE: Final = frozenset(
     {errors.NONE, errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION, errors.NOT_LEADER_OR_FOLLOWER}
 )
-"""The replica is assigned, or does not exist any more."""
+"""Results that need no retry, because the replica is now assigned or no longer exists."""
 
 
 async def send_assignments(
     controller: ControllerClient, node_id: int, broker_epoch: int, assignments: Mapping[tuple[bytes, int], bytes]
 ) -> dict[tuple[bytes, int], bytes]:
-    """Report directory ids by (topic id, partition). Returns those to send again. Raises KafkaError."""
+    """Report the directory id of each (topic id, partition). Return the assignments to retry. Raises KafkaError."""
     with importing():
         from klamm.kproto.messages.assign_replicas_to_dirs import (
             AssignReplicasToDirsRequest,
@@ -87,11 +87,11 @@ class DirectoryReports:
         self._failure_timeout_ms = failure_timeout_ms
         self._give_up = give_up
         self._unassigned: dict[tuple[bytes, int], bytes] = {}
-        """(topic id, partition) to directory id."""
+        """The directory ids still to be reported, by (topic id, partition)."""
         self._backoff_ms = _BATCHING_MS
         self._assign_timer: Timer | None = None
         self._unreported: dict[bytes, Timer] = {}
-        """Failed directories, with the timers that call `give_up`."""
+        """The failed directories still to be reported, each with the timer that calls `give_up`."""
         self._report_timer: Timer | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
@@ -109,7 +109,7 @@ class DirectoryReports:
     # -- directories of replicas --
 
     def assign(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
-        """Report the directory of a replica that differs from the metadata."""
+        """Queue a report of a replica's directory, which differs from the one in the metadata."""
         self._unassigned[topic_id, index] = directory_id
         self._schedule_assignments()
 
@@ -118,9 +118,10 @@ class DirectoryReports:
             self._assign_timer = self._clock.call_later(self._backoff_ms, lambda: self._start(self._send_assignments()))
 
     async def assign_all(self) -> None:
-        """Report all directories now, until the controller accepts no more of them.
+        """Send all queued assignments now, stopping early if the controller accepts no more of them.
 
-        It elects leaders when it unfences a broker, but no replica whose directory does not exist any more.
+        This runs before unfencing. The controller elects leaders at that point, and skips replicas whose registered
+        directory no longer exists.
         """
         if self._tasks:
             await asyncio.wait(self._tasks)

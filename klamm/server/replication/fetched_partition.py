@@ -1,6 +1,6 @@
-"""One partition of a fetcher: its fetch position, and what responses of the leader do to its log.
+"""One partition of a replica fetcher: tracks its fetch position, and applies the leader's responses to its log.
 
-The rules are in `log/following.py`. Records are stored as the leader has them, without a look at their content.
+The rules are in `following.py`. Batches are stored exactly as the leader sent them, without inspecting their records.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ Key = tuple[bytes, int]
 """Topic id and partition."""
 Data = FetchResponse.FetchableTopicResponse.PartitionData
 Position = tuple[int, int, int, int]
-"""Leader epoch, fetch offset, last fetched epoch, log start offset."""
+"""A fetch position: (leader epoch, fetch offset, last fetched epoch, log start offset)."""
 
 
 class FetchedPartition:
-    """A follower of the partition's current leader epoch. It starts at the trusted end of its log."""
+    """A partition's fetch state in one leader epoch. Fetching starts at the end of the trusted part of the log."""
 
     __slots__ = ("failures", "is_delayed", "key", "partition", "pending_writes", "sent", "state")
 
@@ -34,16 +34,16 @@ class FetchedPartition:
         self.partition = partition
         self.key: Key = (partition.topic_id, partition.index)
         self.failures = failures
-        """Errors since records were last appended."""
+        """The number of errors since records were last appended."""
         plog = partition.log
         self.state = following.begin(
             partition.leader_epoch, plog.epochs.latest_epoch, plog.log_end_offset, plog.high_watermark
         )
         self.sent: Position | None = None
-        """The position in the leader's fetch session; None if the partition is not in the session."""
+        """The position that the leader's fetch session has, or None if the partition is not in the session."""
         self.is_delayed = False
         self.pending_writes = 0
-        """Writes that must end before the next fetch."""
+        """The number of writes that must complete before the next fetch."""
 
     @property
     def position(self) -> Position:
@@ -52,16 +52,18 @@ class FetchedPartition:
         return state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset
 
     def pending(self) -> Reply[None] | None:
-        """The write or sync that must end before `start`, if any."""
+        """Return the write or fsync that must complete before `start`, or None."""
         plog = self.partition.log
-        pending = plog.last_write  # this broker was the leader a moment ago; `start` may truncate what it writes
+        pending = plog.last_write  # Left from when this broker was the leader. `start` may truncate what it writes.
         if pending is None and plog.flushing.is_required:
             # A fetch offset promises that this replica has everything below it, so that must be synced.
             pending = plog.flush()
         return pending
 
     def start(self) -> None:
-        """Truncate what is not trusted: the records after a gap, and without epochs those above the high watermark."""
+        """Truncate untrusted records: those after a gap or, if the log has no epochs, those above the high
+        watermark.
+        """
         plog = self.partition.log
         if (gap_offset := plog.take_gap()) is not None:
             log.warning("%s-%d has a gap: fetching again from offset %d", plog.topic, plog.partition, gap_offset)
@@ -78,9 +80,9 @@ class FetchedPartition:
         return None if appended is None else appended.written
 
     def appended(self, data: Data) -> bool:
-        """The records of `data` are in the log: advance, with the offsets of the leader.
+        """Advance the position and adopt the leader's offsets, once the records in `data` are in the log.
 
-        Returns whether the position differs from the one in the fetch session.
+        Returns whether the position now differs from the one in the fetch session.
         """
         partition, plog = self.partition, self.partition.log
         self.state.fetched(plog.log_end_offset, plog.epochs.latest_epoch, data.high_watermark)
@@ -92,7 +94,7 @@ class FetchedPartition:
         return self.position != self.sent
 
     def truncate(self, diverging: Data.EpochEndOffset) -> None:
-        """Remove records that the leader does not have. `diverging`: where the leader's log differs from this one."""
+        """Remove the records that the leader does not have. `diverging` says where the two logs diverge."""
         plog = self.partition.log
         cut = following.truncation(plog, diverging.epoch, diverging.end_offset, self.state.fetch_offset)
         if cut.offset < plog.high_watermark:
@@ -109,7 +111,7 @@ class FetchedPartition:
         self._resume()
 
     def restart(self, leader_start: int, leader_end: int) -> None:
-        """The fetch offset is not between the leader's offsets: truncate the log, or replace it by an empty one."""
+        """Recover from OFFSET_OUT_OF_RANGE by truncating the log, or by restarting it at the leader's start offset."""
         plog = self.partition.log
         restart = following.restart(plog.log_end_offset, leader_start, leader_end)
         log.warning(

@@ -8,7 +8,7 @@ from klamm.server.replication.replica import Replica
 
 
 class FollowedPartition(Replica):
-    """A follower; consumers can read its committed records."""
+    """A follower replica. Consumers can read its committed records."""
 
     __slots__ = ("leader_high_watermark",)
 
@@ -18,11 +18,11 @@ class FollowedPartition(Replica):
 
     @property
     def lag(self) -> int:
-        """The committed records that this replica lacked after the last response of the leader."""
+        """The number of committed records that this replica lacked after the leader's last response."""
         return max(self.leader_high_watermark - self.log.log_end_offset, 0)
 
     def update_high_watermark(self, high_watermark: int) -> None:
-        """Take over the leader's high watermark, at most up to the end of this log."""
+        """Adopt the leader's high watermark, capped at this log's end offset."""
         self.leader_high_watermark = high_watermark
         if self.log.update_high_watermark(high_watermark) and self.waiters:
             self._wake_later(self)

@@ -1,7 +1,7 @@
-"""The rules of a follower: where it starts to fetch, how far it truncates its log, how it handles errors.
+"""The follower's replication rules: where to start fetching, how far to truncate, and how to handle errors.
 
-These are Kafka's rules, with truncation by fetches alone (KIP-595): a fetch has the epoch of the last record, and if
-the leader's log differs there, the response says from where. Only rules: no log, no clock, no network.
+These are Kafka's rules, with truncation driven by fetches (KIP-595): a fetch carries the epoch of the follower's last
+record, and the response says where the logs diverge, if they do. This module is pure logic, with no I/O or clock.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class FollowedLog(Protocol):
     def high_watermark(self) -> int: ...
 
     def end_offset_for_epoch(self, epoch: int) -> tuple[int, int]:
-        """(the largest known epoch up to `epoch`, its end offset); (-1, -1) if there is none."""
+        """Return the largest known epoch up to `epoch` and its end offset, or (-1, -1) if there is none."""
         ...
 
 
@@ -34,13 +34,13 @@ class State(enum.Enum):
     """The log has no epochs: it is truncated to the high watermark before the first fetch."""
     FETCHING = "fetching"
     FAILED = "failed"
-    """Not fetched until the metadata has another leader epoch."""
+    """The partition is not fetched until the metadata has a new leader epoch."""
 
 
 class Following:
-    """The fetch state of one partition: its next offset and leader epoch.
+    """The fetch state of one partition, including its next offset and leader epoch.
 
-    `lag` is the distance to the high watermark in the last response, None before the first.
+    `lag` is the distance to the high watermark in the last response, or None before the first response.
     """
 
     __slots__ = ("fetch_offset", "lag", "last_fetched_epoch", "leader_epoch", "state")
@@ -54,11 +54,14 @@ class Following:
 
     @property
     def is_in_sync(self) -> bool:
-        """Whether the follower had all committed records. It is not throttled then."""
+        """Whether the follower had all committed records at the last response. An in-sync follower is not throttled."""
         return self.lag is not None and self.lag <= 0
 
     def fetched(self, next_offset: int, last_epoch: int, high_watermark: int) -> None:
-        """Records up to `next_offset` were appended, the last one with epoch `last_epoch`. There may be none."""
+        """Update the state after a response.
+
+        The log now ends at `next_offset`, and its last record has `last_epoch`.
+        """
         if next_offset != self.fetch_offset:
             self.fetch_offset, self.last_fetched_epoch = next_offset, last_epoch
         self.lag = max(0, high_watermark - next_offset)
@@ -71,23 +74,24 @@ class Following:
 
 
 def begin(leader_epoch: int, latest_epoch: int, log_end_offset: int, high_watermark: int) -> Following:
-    """The state in which a partition starts to follow. A log without epochs is valid only up to its high watermark."""
+    """Return a follower's initial state. A log without epochs is trusted only up to its high watermark."""
     if latest_epoch >= 0:
         return Following(leader_epoch, log_end_offset, latest_epoch, State.FETCHING)
     return Following(leader_epoch, high_watermark, -1, State.TRUNCATING)
 
 
 class Truncation(NamedTuple):
-    """Where to truncate. `is_complete` is False if the logs may differ even before that; the next fetch shows it."""
+    """A truncation offset. `is_complete` is False if the logs may diverge even earlier, which the next fetch shows."""
 
     offset: int
     is_complete: bool
 
 
 def truncation(log: FollowedLog, epoch: int, end_offset: int, fetch_offset: int) -> Truncation:
-    """Where to truncate a log if the leader's `epoch`, the last that both logs may share, ends at `end_offset`.
+    """Return where to truncate, given that `epoch`, the last one that both logs may share, ends at `end_offset`.
 
-    A follower with another epoch there goes back to the end of its own older epoch, and fetches again (KIP-279).
+    If the follower does not have that epoch, it truncates to the end of its own previous epoch and fetches again
+    (KIP-279).
     """
     if end_offset < 0:
         return Truncation(fetch_offset, True)
@@ -103,15 +107,17 @@ def truncation(log: FollowedLog, epoch: int, end_offset: int, fetch_offset: int)
 
 
 class Restart(NamedTuple):
-    """What to do after OFFSET_OUT_OF_RANGE. `is_full`: remove all records and restart at `offset`."""
+    """How to recover from OFFSET_OUT_OF_RANGE. With `is_full`, delete all records and restart the log at `offset`."""
 
     offset: int
     is_full: bool
 
 
 def restart(own_end: int, leader_start: int, leader_end: int) -> Restart:
-    """Ahead of the leader (after an unclean election): truncate to its end. Below its start: restart there. Else fetch
-    on.
+    """Decide how to recover from OFFSET_OUT_OF_RANGE.
+
+    A follower that is ahead of the leader, as after an unclean election, truncates to the leader's end offset. One that
+    is behind the leader's start offset restarts its log there. Any other continues fetching.
     """
     if leader_end < own_end:
         return Restart(leader_end, False)
@@ -122,16 +128,16 @@ class Verdict(enum.Enum):
     """How to handle a partition's error."""
 
     RETRY_LATER = "retry later"
-    """After `replica.fetch.backoff.ms` the leader or this broker has newer metadata, or the record was torn."""
+    """Retry after `replica.fetch.backoff.ms`. By then the metadata may be up to date, or a torn record complete."""
     ASK_OFFSETS = "ask offsets"
     """Request the leader's start and end offsets, then call `restart`."""
     FAIL = "fail"
 
 
 def judge(code: int, fetch_epoch: int, leader_epoch: int) -> Verdict:
-    """How to handle an error of a fetch as follower of `fetch_epoch`, if the partition now has `leader_epoch`.
+    """Decide how to handle an error of a fetch sent in `fetch_epoch`, when the partition is now in `leader_epoch`.
 
-    A follower that is fenced in the newest epoch it knows does not retry, but waits for the metadata.
+    A follower that is fenced in the newest epoch that it knows does not retry, but waits for new metadata.
     """
     if code == errors.OFFSET_OUT_OF_RANGE:
         return Verdict.ASK_OFFSETS
@@ -141,7 +147,7 @@ def judge(code: int, fetch_epoch: int, leader_epoch: int) -> Verdict:
 
 
 def fetch_version(metadata_version: int) -> int:
-    """The Fetch version between replicas, which do not negotiate: it follows from the finalized metadata.version."""
+    """Return the Fetch version for a finalized metadata.version. Replicas use this instead of negotiating."""
     for level, version in _FETCH_VERSIONS:
         if metadata_version >= level:
             return version

@@ -1,7 +1,7 @@
-"""The leader's view of its followers, and what it decides: the in-sync replicas and the high watermark.
+"""The leader's replication rules: tracks the followers, and decides on the ISR and the high watermark.
 
-Only rules, those of Kafka's leader: no clock, no log, no network. The caller passes times (milliseconds of a monotonic
-clock), offsets and the metadata's state of brokers, and executes the decisions.
+These are Kafka's rules as pure logic, with no I/O or clock. The caller passes in monotonic times in milliseconds,
+offsets and broker state from the metadata, and carries out the decisions.
 """
 
 from __future__ import annotations
@@ -18,8 +18,7 @@ _NEVER: Final = float("-inf")
 RECOVERED: Final = 0
 
 Eligible = Callable[[int, "int | None"], bool]
-"""Whether the metadata allows a broker in the ISR, by id and the epoch of its fetches (None before any), see KIP-903.
-"""
+"""Returns whether a broker may be in the ISR, given its id and the broker epoch of its fetches, if any (KIP-903)."""
 
 
 class Follower:
@@ -45,10 +44,10 @@ class Follower:
         self.broker_epoch: int | None = None
 
     def fetched(self, offset: int, log_start_offset: int, leader_end: int, now_ms: float, broker_epoch: int) -> None:
-        """A fetch from `offset`, while the leader's log ended at `leader_end`.
+        """Record a fetch from `offset` that arrived when the leader's log ended at `leader_end`.
 
-        A follower that has reached the leader's end of its previous fetch was caught up at that time: a busy leader is
-        always slightly ahead.
+        A busy leader is always slightly ahead. So a follower that reaches the end offset the leader had at its previous
+        fetch counts as caught up at the time of that fetch.
         """
         if offset >= leader_end:
             self.last_caught_up_ms = max(self.last_caught_up_ms, now_ms)
@@ -61,15 +60,15 @@ class Follower:
         self.broker_epoch = broker_epoch
 
     def is_caught_up(self, leader_end: int, now_ms: float, lag_max_ms: float) -> bool:
-        """Whether it is caught up, or was within `replica.lag.time.max.ms`."""
+        """Return whether the follower is caught up, or was within the last `replica.lag.time.max.ms`."""
         return self.log_end_offset == leader_end or now_ms - self.last_caught_up_ms <= lag_max_ms
 
     def begin_epoch(self, now_ms: float, *, is_in_sync: bool) -> None:
-        """Reset what was reported in earlier leader epochs. In-sync followers get the whole lag time for their first
-        fetch.
+        """Forget what the follower reported in earlier leader epochs.
 
-        A follower may have truncated its log since, as another broker may have led an epoch that this leader has not
-        seen. Kafka's leader keeps the offsets, and can lose acknowledged records that way.
+        An in-sync follower gets the full lag time for its first fetch. The old offsets are unsafe: another broker may
+        have led an epoch that this leader never saw, and the follower may have truncated its log then. Kafka's leader
+        keeps the offsets, and can lose acknowledged records that way.
         """
         self.last_caught_up_ms = now_ms if is_in_sync else _NEVER
         self.log_end_offset = self.log_start_offset = self.leader_end_at_fetch = UNKNOWN
@@ -78,7 +77,7 @@ class Follower:
 
 
 class IsrChange(NamedTuple):
-    """The state that a leader proposes to the controller. `isr` has (broker id, its epoch or -1) for each replica."""
+    """The state that a leader proposes to the controller. `isr` holds (broker id, broker epoch or -1) pairs."""
 
     isr: tuple[tuple[int, int], ...]
     leader_epoch: int
@@ -87,20 +86,18 @@ class IsrChange(NamedTuple):
 
 
 class Pending(NamedTuple):
-    """A change that the controller has not confirmed. `added` is the new replica, which already counts; None for a
-    shrink.
-    """
+    """A change that the controller has not confirmed yet. `added` is the joining replica, or None for a shrink."""
 
     change: IsrChange
     added: int | None
 
 
 class Replication:
-    """A leader's view of one partition.
+    """A leader's replication state for one partition.
 
-    `isr` is the last known committed one, including the leader. While a change is pending, it may or may not be
-    committed: the high watermark waits for the larger of both sets (`maximal_isr`), and acks=all is checked against the
-    committed one.
+    `isr` is the last ISR known to be committed, including the leader. A pending change may or may not be committed
+    already. So the high watermark waits for the larger of the two sets (`maximal_isr`), while acks=all requests are
+    admitted based on the committed one.
     """
 
     __slots__ = (
@@ -141,12 +138,15 @@ class Replication:
         leader_end: int,
         now_ms: float,
     ) -> bool:
-        """Apply the metadata; False if it is older than the controller's last response.
+        """Apply the partition's metadata. Return False if it is older than the controller's last response.
 
-        A pending change is dropped only if the metadata is newer than the state it was based on. Kafka also drops it if
-        the metadata repeats the controller's last response. But the change may still be accepted, and a leader that
-        does not count the added replica could commit records that this replica, if elected next, does not have. A
-        leader has nothing to recover, whatever the recovery state is, and reports so with its next change (KIP-704).
+        A pending change is dropped only if the metadata is newer than the state that the change was based on. Kafka
+        also drops it if the metadata merely repeats the controller's last response. But the change may still be
+        accepted then, and a leader that ignores the added replica could commit records that this replica lacks when it
+        is elected next.
+
+        The leader never has anything to recover, whatever the recovery state says, and reports RECOVERED with its next
+        change (KIP-704).
         """
         if partition_epoch < self.partition_epoch:
             return False
@@ -170,11 +170,11 @@ class Replication:
     # -- offsets --
 
     def high_watermark(self, leader_end: int, now_ms: float, is_eligible: Eligible) -> int | None:
-        """The offset up to which all required replicas have the log; None if the high watermark must not advance.
+        """Return the offset up to which all required replicas have the log, or None if it must not advance.
 
-        Besides the maximal ISR it waits for followers that are about to join: caught up by time, and eligible.
-        Otherwise a high watermark that moves ahead could keep a follower out forever. Below the minimal ISR nothing is
-        committed (KIP-966).
+        Besides the maximal ISR, this waits for followers that are about to join, meaning eligible and caught up by
+        time. Otherwise an advancing high watermark could keep a follower out forever. Nothing is committed while the
+        ISR is below `min_isr` (KIP-966).
         """
         if len(self.isr) < self.min_isr:
             return None
@@ -191,7 +191,7 @@ class Replication:
         return lowest
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
-        """The lowest log start offset of the leader and the live followers (KIP-107)."""
+        """Return the lowest log start offset among the leader and the live followers (KIP-107)."""
         starts = [f.log_start_offset for f in self.followers.values() if is_alive(f.replica_id)]
         return min([log_start_offset, *starts])
 
@@ -207,9 +207,10 @@ class Replication:
     # -- the ISR --
 
     def expansion(self, replica_id: int, high_watermark: int, epoch: int, is_eligible: Eligible) -> IsrChange | None:
-        """The change that adds a follower, if it may join: it has all committed records and all of older epochs.
+        """Propose adding a follower to the ISR, and mark the change as pending. Return None if it may not join.
 
-        `epoch` is this broker's own. The change is pending from now on.
+        It may join once it has all committed records and all records of older leader epochs. `epoch` is this broker's
+        own broker epoch.
         """
         follower = self.followers[replica_id]
         if (
@@ -220,11 +221,11 @@ class Replication:
             or not is_eligible(replica_id, follower.broker_epoch)
         ):
             return None
-        # Kafka's leader has them in a set, and proposes them by id.
+        # Kafka's leader keeps the ISR in a set, so it proposes the replicas sorted by id.
         return self._propose(tuple(sorted((*self.isr, replica_id))), epoch, replica_id)
 
     def shrink(self, leader_end: int, now_ms: float, epoch: int) -> IsrChange | None:
-        """The change that removes followers which lag for too long, if there are any. It is pending from now on."""
+        """Propose removing lagging followers from the ISR, and mark the change as pending. Return None if none lag."""
         if self.pending is not None or len(self.isr) < 2:
             return None
         followers, lag_max_ms = self.followers, self.lag_max_ms
@@ -252,7 +253,7 @@ class Replication:
     def altered(
         self, change: IsrChange, leader_epoch: int, partition_epoch: int, isr: Sequence[int], recovery_state: int
     ) -> bool:
-        """The controller has this state; True if it was applied."""
+        """Apply the controller's successful response to `change`. Return False if it is outdated."""
         if not self.is_under_way(change) or leader_epoch != self.leader_epoch or partition_epoch < self.partition_epoch:
             return False
         self._commit(isr)
@@ -261,11 +262,11 @@ class Replication:
         return True
 
     def refused(self, change: IsrChange, code: int) -> bool:
-        """The controller, or the connection to it, has failed the change; True if it is to be retried.
+        """Handle an error for `change` from the controller or the connection. Return True if it should be retried.
 
-        Only two codes mean that nothing has changed and that the partition epoch is right: the committed state then
-        applies. Other codes mean that the controller has newer state, and the change stays pending until the metadata
-        has it.
+        Only OPERATION_NOT_ATTEMPTED and INELIGIBLE_REPLICA prove that nothing has changed, so they revert to the
+        committed ISR. The codes in `_WAIT_FOR_METADATA` mean that the controller has newer state, so the change stays
+        pending until that arrives.
         """
         if not self.is_under_way(change):
             return False

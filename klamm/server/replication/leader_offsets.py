@@ -1,4 +1,4 @@
-"""Start and end offset of a leader's log, for a follower whose fetch offset is out of range (ListOffsets)."""
+"""Asks a leader for its log start and end offsets with ListOffsets, when a follower's fetch offset is out of range."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 LATEST: Final = -1
 EARLIEST_LOCAL: Final = -4
 _VERSION: Final = 9
-"""Replicas do not negotiate versions. Every broker that speaks KRaft with directories supports this one."""
+"""Replicas do not negotiate versions. Every KRaft broker with JBOD support has this one."""
 
 Topic = ListOffsetsRequest.ListOffsetsTopic
 

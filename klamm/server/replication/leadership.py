@@ -17,23 +17,23 @@ if TYPE_CHECKING:
 
 
 class Leadership:
-    """Creates and updates led partitions."""
+    """Creates and updates the `Partition` objects of the partitions that this broker leads."""
 
     def __init__(self, node_id: int, settings: Settings, context: ReplicationContext) -> None:
         self._node_id = node_id
         self._settings = settings
         self._context = context
         self._min_insync_replicas: dict[str, int] = {}
-        """A cache by topic for one metadata change, which may have many partitions of a topic."""
+        """A cache by topic that lasts for one metadata change, which may affect many partitions of a topic."""
 
     def on_metadata_change(self) -> None:
-        """Forget the settings of the last image."""
+        """Drop the settings cached from the previous metadata image."""
         self._min_insync_replicas.clear()
 
     def new_partition(
         self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration, log: PartitionLog
     ) -> Partition:
-        """A partition that this broker starts to lead."""
+        """Create the `Partition` for a partition of which this broker has become the leader."""
         replication = self._new_replication(registration, log) if len(registration.replicas) > 1 else None
         min_insync_replicas = self._min_insync_replicas_of(image, tp.name, registration)
         if replication is not None:
@@ -55,9 +55,7 @@ class Leadership:
         return partition
 
     def update(self, image: MetadataImage, partition: Partition, registration: PartitionRegistration) -> None:
-        """Apply a new epoch, new replicas or a new ISR. Does nothing if the registration is older than the partition's
-        last ISR change.
-        """
+        """Apply a new leader epoch, replica set or ISR. A registration older than the last ISR change is ignored."""
         replication = partition.replication
         if replication is None and len(registration.replicas) > 1:
             replication = partition.replication = self._new_replication(registration, partition.log)
@@ -90,7 +88,7 @@ class Leadership:
         )
 
     def _min_insync_replicas_of(self, image: MetadataImage, topic: str, registration: PartitionRegistration) -> int:
-        """`min.insync.replicas`, at most the number of replicas, as in Kafka since 4.0."""
+        """Return `min.insync.replicas`, capped at the number of replicas, as in Kafka since 4.0."""
         count = self._min_insync_replicas.get(topic)
         if count is None:
             count = self._min_insync_replicas[topic] = self._settings.min_insync_replicas(image, topic)

@@ -30,15 +30,15 @@ log = logging.getLogger(__name__)
 
 _CHUNK_BYTES: Final = 1_048_576
 _CAUGHT_UP_MS: Final = 20.0
-"""The interval of checks for new records once the copy has caught up."""
+"""How often to check for new records once the copy has caught up."""
 _BUSY_CHECKS_MAX: Final = 25
-"""After so many checks with writes in progress, the move blocks until they are complete, and ends."""
+"""After this many checks that find writes in progress, the move blocks until they complete and then finishes."""
 _NAME_BYTES_MAX: Final = 255
 _SUFFIX_BYTES: Final = len(".-future") + 32
 
 
 class Move(NamedTuple):
-    """`future`: the copy; `directory_id`: the target."""
+    """A move in progress. `future` is the copy (Kafka's future replica), and `directory_id` is the target directory."""
 
     topic_id: bytes
     future: PartitionLog
@@ -46,7 +46,11 @@ class Move(NamedTuple):
 
 
 class LogDirMoves:
-    """`assign(topic id, partition, directory id)` reports to the controller; `replaced(log)` is called after a move."""
+    """Runs this broker's replica moves.
+
+    `assign(topic id, partition, directory id)` reports a directory to the controller. `replaced(log)` is called with
+    the new log when a move completes.
+    """
 
     def __init__(
         self,
@@ -64,17 +68,20 @@ class LogDirMoves:
         self._moves: dict[TopicPartition, Move] = {}
         self._assigned: set[TopicPartition] = set()
         self._confirmed: dict[TopicPartition, int] = {}
-        """Moves whose target is in the metadata, with the number of checks that found pending writes."""
+        """The moves whose target is already in the metadata, each with the number of checks that found
+        pending writes.
+        """
         self._requested: dict[TopicPartition, bytes] = {}
-        """Directory ids for replicas that do not exist yet."""
+        """The requested directory ids of replicas that do not exist yet."""
         self._timer: Timer | None = None
 
     # -- requests --
 
     def move(self, topic: str, index: int, path: str, topic_id: bytes | None) -> int:
-        """Move a replica to the directory at `path`. Returns an error code. `topic_id` None: there is no replica.
+        """Start moving a replica to the directory at `path`, and return an error code.
 
-        A replica that does not exist yet will be created in that directory. A move to another directory is cancelled.
+        `topic_id` is None if this broker has no such replica yet. It will then be created in that directory. A move in
+        progress to a different directory is cancelled.
         """
         key, path = (topic, index), path.replace(os.sep, "/")
         if len(topic.encode()) + len(f"-{index}") + _SUFFIX_BYTES > _NAME_BYTES_MAX:
@@ -117,14 +124,14 @@ class LogDirMoves:
         self._continue(0)
 
     def requested_directory(self, topic: str, index: int) -> bytes | None:
-        """The directory requested for a replica that is about to be created, if it is online."""
+        """Return and forget the directory requested for a new replica, or None if there is none or it is offline."""
         requested = self._requested.pop((topic, index), None)
         return requested if requested in self._log_dirs.directory_ids.values() else None
 
     # -- following the metadata --
 
     def check_directory(self, topic: str, index: int, directory_id: bytes) -> bool:
-        """Compare the directory in the metadata with that of a move. Returns whether the move will correct it."""
+        """Confirm a reported move if the metadata now has its target. Return whether such a move is in progress."""
         key = topic, index
         known = self._moves.get(key)
         if known is None or key not in self._assigned:
@@ -146,7 +153,7 @@ class LogDirMoves:
             log.error("cannot delete the copy of %s-%d: %s", topic, index, error.message)
 
     def futures(self) -> list[tuple[PartitionLog, int]]:
-        """The copies and their lag."""
+        """Return each future replica with its offset lag."""
         futures = []
         for key, known in self._moves.items():
             current = self._log_dirs.get(*key)
@@ -155,7 +162,7 @@ class LogDirMoves:
         return futures
 
     def close(self) -> None:
-        """Stop moving. Unfinished moves continue at the next start."""
+        """Stop moving. Unfinished moves resume at the next startup."""
         if self._timer is not None:
             self._timer.cancel()
         self._moves.clear()
@@ -178,7 +185,7 @@ class LogDirMoves:
             try:
                 if self._move_some(key, known, current):
                     delay_ms = 0
-                    break  # one at a time, so that the first ones are complete early
+                    break  # one at a time, so that the first moves finish early
             except FileInUse:
                 pass  # the next check tries again
             except KafkaError as error:

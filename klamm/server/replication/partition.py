@@ -1,7 +1,7 @@
 """A partition on its leader: appends, the high watermark, the ISR, and requests that wait for replication.
 
-With one replica the high watermark advances as soon as bytes are written. With more it follows the rules of
-`log/isr.py`. ISR changes and wakeups go through the `PartitionContext`.
+With one replica, the high watermark advances as soon as bytes are written. With more, it follows the rules in `isr.py`.
+ISR changes and wakeups go through the `PartitionContext`.
 """
 
 from __future__ import annotations
@@ -29,37 +29,37 @@ class Watcher(Protocol):
     """A follower's fetch session, which gets the events of this partition."""
 
     def on_append(self) -> None:
-        """The log has new records: respond to a waiting fetch."""
+        """Called when the log has new records, to complete a waiting fetch."""
         ...
 
     def on_change(self) -> None:
-        """An offset or the leader has changed: the next response must include this partition."""
+        """Called when an offset or the leader has changed, so the next response must include this partition."""
         ...
 
     def on_displaced(self) -> None:
-        """Another session of the same follower gets the events from now on."""
+        """Called when another session of the same follower takes over the events."""
         ...
 
 
 class PartitionContext(Protocol):
-    """What a replicated partition needs of its broker."""
+    """The interface that a replicated partition needs from its broker."""
 
     def now_ms(self) -> float:
-        """Monotonic time."""
+        """Return the monotonic time."""
         ...
 
     def is_eligible(self, replica_id: int, broker_epoch: int | None) -> bool:
-        """Whether the metadata allows a broker to join the ISR (KIP-903)."""
+        """Return whether the metadata allows a broker to join the ISR (KIP-903)."""
         ...
 
     def is_alive(self, replica_id: int) -> bool: ...
 
     def wake_soon(self) -> None:
-        """Wake the requests that wait for appends in the next turn of the event loop."""
+        """Wake the requests that wait for appends in the next event loop iteration."""
         ...
 
     def broker_epoch(self) -> int:
-        """The epoch of this broker, -1 before it is registered."""
+        """Return this broker's epoch, or -1 if it has not registered yet."""
         ...
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
@@ -102,16 +102,16 @@ class Partition(Replica):
         replication: Replication | None = None,
         context: PartitionContext | None = None,
     ) -> None:
-        """`replication` must have the current metadata, and requires `context`."""
+        """If `replication` is given, it must be up to date with the metadata, and `context` is required."""
         super().__init__(topic, topic_id, index, log, leader_id, leader_epoch, wake_later)
-        log.take_gap()  # its followers copy the gap, so it is no reason to truncate later
+        log.take_gap()  # followers will copy any gap, so it must not cause a truncation later
         self.first_offset = log.next_offset
         """The end of the log when this broker became the leader."""
         self.append_count = self.failed_append_count = self.bytes_in = 0
-        """Since then."""
+        """Counters since this broker became the leader."""
         self.is_internal = topic in INTERNAL_TOPICS
         self.isr = isr
-        """The ISR that the controller has committed, as far as known here."""
+        """The last ISR known to be committed by the controller."""
         self.min_insync_replicas = 1
         """`min.insync.replicas`, at most the number of replicas."""
         self.replication = replication
@@ -139,13 +139,14 @@ class Partition(Replica):
         *,
         at_once: bool = False,
     ) -> Appended:
-        """Append a batch of a producer or coordinator.
+        """Append a batch from a producer or coordinator.
 
-        Raises KafkaError: NOT_ENOUGH_REPLICAS for acks=-1 below min.insync.replicas, INVALID_TOPIC_EXCEPTION for a
-        client that writes to an internal topic, and errors of the log; with `at_once` also TakesLong.
+        Raises KafkaError: NOT_ENOUGH_REPLICAS for acks=-1 below min.insync.replicas, INVALID_TOPIC_EXCEPTION if a
+        client writes to an internal topic, or an error of the log. With `at_once`, raises TakesLong if validation would
+        be slow.
 
-        If `written` of the result is not None, the write is not complete: until then the buffer must not change, and
-        the producer must not get a response.
+        If the result's `written` is not None, the write is still in progress. Until it completes, the buffer must not
+        change and the producer must not get a response.
         """
         if self.is_internal and origin == validation.CLIENT:
             raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, f"only brokers can write to {self.topic}")
@@ -155,7 +156,7 @@ class Partition(Replica):
         return self._appended(appended, len(batches))
 
     def wake_followers(self) -> None:
-        """Call this after an append that no request of a connection has caused, or followers only see it later."""
+        """Wake waiting follower fetches. Call this after an append outside a read event, or followers see it late."""
         if self.replication is not None and self._context is not None:
             self._context.wake_soon()
 
@@ -169,10 +170,10 @@ class Partition(Replica):
         return appended
 
     def produce(self, batches: memoryview, now_ms: int, acks: int, runtime: Runtime) -> Appended | Reply[Appended]:
-        """Append a client's batch (see `append`), later if its check takes long.
+        """Append a client's batch like `append`, but validate it on a thread if that would be slow.
 
-        Batches are appended in the order of arrival: while one is checked on a thread, later ones of this
-        partition are checked there as well.
+        Batches are appended in arrival order. So while one is being validated on the thread, later batches for this
+        partition go there too.
         """
         if not self._checks_under_way:
             try:
@@ -189,14 +190,17 @@ class Partition(Replica):
             later.resolve(self._append_checked(batch, now_ms, acks))
 
         self._checks_under_way += 1
-        # One thread for all partitions, so that only one check needs memory.
+        # One thread serves all partitions, so that only one validation needs memory at a time.
         runtime.in_thread(lambda: validation.prepare(batches, validation.CLIENT, config, now_ms), "batches").then(
             checked
         )
         return later
 
     def _append_checked(self, batch: memoryview | Exception, now_ms: int, acks: int) -> Appended | Exception:
-        """Append a checked batch. Leadership, ISR and log may have changed during the check, so test them again."""
+        """Append a batch validated on the thread.
+
+        Leadership, ISR and log may have changed meanwhile, so recheck them.
+        """
         if self._resigned_code:
             return KafkaError(self._resigned_code)
         if acks == -1 and self.min_insync_replicas > len(self.isr):
@@ -215,7 +219,7 @@ class Partition(Replica):
             self.wake()
 
     def _advance(self) -> None:
-        """The log has grown. With a single replica its whole content is committed."""
+        """Notify followers that the log has grown. With a single replica, commit everything immediately."""
         if self.replication is not None:
             for follower in self.followers.values():
                 follower.on_append()
@@ -253,7 +257,7 @@ class Partition(Replica):
         NOT_ENOUGH_REPLICAS_AFTER_APPEND: the ISR has become smaller than `min.insync.replicas`;
         NOT_LEADER_OR_FOLLOWER: this broker is no longer the leader.
         """
-        if self._resigned_code:  # during the write; the new leader may have other records at these offsets
+        if self._resigned_code:  # leadership was lost during the write; the new leader may have other records here
             done(self._resigned_code)
             return
         if self.log.high_watermark >= end_offset:
@@ -274,7 +278,7 @@ class Partition(Replica):
             heapq.heappop(acks)[2](code)
 
     def resign(self, code: int = errors.NOT_LEADER_OR_FOLLOWER) -> None:
-        """This broker is no longer the leader: all waiting requests fail with `code`."""
+        """Give up leadership, and fail all waiting requests with `code`."""
         self._resigned_code = code
         acks, self._acks = self._acks, []
         for _, _, done in acks:
@@ -292,17 +296,17 @@ class Partition(Replica):
     # -- the in-sync replicas --
 
     def set_min_insync_replicas(self, count: int) -> None:
-        """`count` must not exceed the number of replicas."""
+        """Set the effective `min.insync.replicas`. `count` must not exceed the number of replicas."""
         self.min_insync_replicas = count
         if self.replication is not None and self.replication.min_isr != count:
             self.replication.min_isr = count
             self.advance()
 
     def check_follower(self, replica_id: int, leader_epoch: int) -> None:
-        """Raises KafkaError for a broker that has no replica according to the metadata here.
+        """Raise KafkaError if this broker's metadata does not list `replica_id` as a follower.
 
-        The broker may have newer metadata. UNKNOWN_LEADER_EPOCH says so if it sent the current `leader_epoch`; without
-        an epoch (-1) the error is NOT_LEADER_OR_FOLLOWER.
+        The follower may have newer metadata. If it sent a `leader_epoch`, the error is therefore UNKNOWN_LEADER_EPOCH.
+        Without one (-1), it is NOT_LEADER_OR_FOLLOWER.
         """
         if self.replication is None or replica_id not in self.replication.followers:
             code = errors.NOT_LEADER_OR_FOLLOWER if leader_epoch < 0 else errors.UNKNOWN_LEADER_EPOCH
@@ -311,9 +315,9 @@ class Partition(Replica):
     def follower_fetched(
         self, replica_id: int, offset: int, log_start_offset: int, leader_end: int, broker_epoch: int
     ) -> None:
-        """A fetch from `offset` shows that a follower (see `check_follower`) has everything below it.
+        """Record that a follower has fetched from `offset`, and so has all records before it.
 
-        `leader_end`: the log end offset when the fetch was read.
+        Call `check_follower` first. `leader_end` is the log end offset at the time the fetch was read.
         """
         replication, context = self.replication, self._context
         assert replication is not None and context is not None
@@ -352,15 +356,15 @@ class Partition(Replica):
     # -- offsets --
 
     def is_behind_its_epoch(self, end_offset: int) -> bool:
-        """Whether this is a new leader that does not know yet how much its predecessors have committed."""
+        """Return whether `end_offset` is before this leader's epoch, so it cannot know yet what is committed."""
         return self.replication is not None and self.replication.epoch_start_offset > end_offset
 
     def on_high_watermark(self, callback: Callable[[int], None]) -> None:
-        """Call `callback(high_watermark)` whenever it advances, for coordinators."""
+        """Call `callback(high_watermark)` whenever the high watermark advances. Coordinators use this."""
         self._commit_callbacks.append(callback)
 
     def end_offset_for_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """The largest known epoch up to `leader_epoch` and its end offset; (-1, -1) if there is none.
+        """Return the largest known epoch up to `leader_epoch` and its end offset, or (-1, -1) if there is none.
 
         The current epoch ends at the log end offset (KIP-101).
         """
@@ -381,7 +385,10 @@ class Partition(Replica):
         self.check_low_watermark()
 
     def check_low_watermark(self) -> None:
-        """Complete `when_deleted`. Called when a log start has advanced or a replica has gone."""
+        """Complete the `when_deleted` calls that are satisfied.
+
+        Called when a start offset advances or a replica dies.
+        """
         if not self._low_waiters:
             return
         low = self.low_watermark

@@ -1,4 +1,4 @@
-"""A response to Produce that waits for writes, for followers, or for its timeout."""
+"""Delayed Produce responses, which wait for disk writes and followers or time out, like Kafka's DelayedProduce."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ _ORDINARY: Final = frozenset(
 
 
 def refuse(result: Result, error: KafkaError, partition: Partition | None) -> None:
-    """Set the error of a partition as Kafka does.
+    """Set a partition's error in the response, as Kafka does.
 
-    There is an error message only for invalid records and invalid bytes, and a log start offset only for errors of the
-    log.
+    Only errors about invalid records or bytes get an error message, and only errors from the log get a log start
+    offset.
     """
     result.error_code = error.code
     if partition is not None and error.code not in _ORDINARY:
@@ -79,14 +79,15 @@ def accept(result: Result, appended: Appended) -> None:
 
 
 def must_wait(partition: Partition, appended: Appended, acks: int) -> bool:
-    """Whether the response has to wait for a write or for followers."""
+    """Return whether the response has to wait for a write or for followers."""
     return appended.written is not None or (acks == -1 and partition.replication is not None)
 
 
 class PendingProduce:
-    """One request. `respond()` returns the response, or raises, once all results are complete.
+    """A Produce request whose response is delayed until all its partitions have a result.
 
-    `wake()` wakes the fetches that wait for the appended records, as the end of a read event does.
+    `respond()` then returns the response or raises. `wake()` wakes the fetches that wait for the appended records,
+    which normally happens at the end of a read event.
     """
 
     __slots__ = (
@@ -108,16 +109,16 @@ class PendingProduce:
         self._respond = respond
         self._wake = wake
         self._incomplete: dict[int, Result] = {}
-        """By `id` of the result."""
+        """The results that are still waiting, keyed by `id(result)`."""
         self._unappended = 0
         self._clock: Clock | None = None
-        """None until `begin`."""
+        """The clock, or None until `begin` is called."""
         self._timeout_ms = 0
         self._timer: Timer | None = None
         self._needs_followers = False
 
     def add(self, result: Result, partition: Partition, appended: Appended | Reply[Appended]) -> None:
-        """Wait for the append, its write, and its replication."""
+        """Add a partition's result, which completes once the batch is appended, written and replicated."""
         self._incomplete[id(result)] = result
         if isinstance(appended, Reply):
             self._unappended += 1
@@ -126,7 +127,10 @@ class PendingProduce:
             self._await(result, partition, appended)
 
     def begin(self, clock: Clock, timeout_ms: int) -> Reply[Message | None]:
-        """All results are added. Those not replicated within `timeout_ms` get REQUEST_TIMED_OUT."""
+        """Start waiting, after all results are added.
+
+        Those not replicated within `timeout_ms` get REQUEST_TIMED_OUT.
+        """
         self._clock, self._timeout_ms = clock, max(timeout_ms, 0)
         self._continue()
         return self.reply

@@ -1,4 +1,4 @@
-"""Consumers read from a replica in their own rack (KIP-392, RackAwareReplicaSelector)."""
+"""Selects a replica in the consumer's rack for it to read from (KIP-392, RackAwareReplicaSelector)."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ NO_PREFERENCE = -1
 def preferred_replica(
     image: MetadataImage | None, partition: Partition, rack_id: str, fetch_offset: int, listener_name: str
 ) -> int:
-    """The broker in `rack_id` to read from, or NO_PREFERENCE to read from the leader.
+    """Return the broker in `rack_id` to read from, or NO_PREFERENCE to read from the leader.
 
-    A leader in that rack is always preferred. Otherwise it is the in-sync replica with the highest end offset among
+    A leader in that rack always wins. Otherwise the choice is the in-sync replica with the highest end offset among
     those that have `fetch_offset`.
     """
     replication = partition.replication

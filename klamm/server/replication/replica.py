@@ -1,4 +1,4 @@
-"""A partition's replica on this broker, leader or follower, as consumers read it (KIP-392)."""
+"""The base class of leader and follower replicas. Consumers can read from either (KIP-392)."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ log = logging.getLogger(__name__)
 
 
 class Wakeable(Protocol):
-    """Requests that wait for a change; woken once for all changes of a read event."""
+    """Something with waiting requests. It is woken once for all changes in a read event."""
 
     def wake(self) -> None: ...
 
 
 class Replica:
-    """A log and the fetches that wait for it."""
+    """A replica's log, and the fetches that are waiting for it to grow."""
 
     __slots__ = (
         "_wake_later",
@@ -51,13 +51,13 @@ class Replica:
         self.topic, self.topic_id, self.index = topic, topic_id, index
         self.log = log
         self.leader_id = leader_id
-        """-1 without a leader."""
+        """The leader's broker id, or -1 if there is no leader."""
         self.leader_epoch = leader_epoch
         self.waiters: dict[Callable[[], None], None] = {}
-        """Waiting fetches, in the order of arrival; called when the high watermark has advanced."""
+        """The callbacks of waiting fetches in arrival order. They are called when the high watermark advances."""
         self._wake_later = wake_later
         self.fetch_count = self.failed_fetch_count = self.bytes_out = 0
-        """What consumers have read since this broker became leader or follower."""
+        """Counters of consumer fetches since this broker became the leader or a follower."""
 
     def check_epoch(self, current_leader_epoch: int) -> int:
         """Compare the client's leader epoch (-1: unknown) with this replica's (KIP-320). Returns an error code."""
@@ -78,5 +78,5 @@ class Replica:
         return self.log.high_watermark
 
     def visible_end(self, isolation_level: int) -> int:
-        """The end offset for consumers: the high watermark (0) or the last stable offset (1)."""
+        """Return the end offset for consumers: the last stable offset for read_committed, else the high watermark."""
         return self.log.last_stable_offset if isolation_level else self.log.high_watermark

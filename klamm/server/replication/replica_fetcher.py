@@ -49,7 +49,7 @@ class FetcherSettings(NamedTuple):
 
 
 class FetcherDependencies(NamedTuple):
-    """What a fetcher needs of its broker."""
+    """The dependencies that a fetcher gets from its broker."""
 
     node_id: int
     brokers: BrokerChannels
@@ -112,7 +112,7 @@ class ReplicaFetcher:
             pending.then(partial(self._start_again, fetched))
 
     def _start_again(self, fetched: FetchedPartition, error: Exception | None) -> None:
-        """The write or sync that `fetched` had to wait for has ended."""
+        """Restart `fetched` now that the write or fsync that it was waiting for has completed."""
         if self._partitions.get(fetched.key) is not fetched:
             return
         if error is None:
@@ -302,7 +302,7 @@ class ReplicaFetcher:
             self._offsets.fetch(topic, index, fetched.state.leader_epoch, partial(self._restart, fetched))
 
     def _restart(self, fetched: FetchedPartition, offsets: tuple[int, int] | None) -> None:
-        """`offsets`: the leader's log start and end; None if it did not return them."""
+        """Recover from an out-of-range offset. `offsets` is the leader's (start, end), or None if the lookup failed."""
         if self._partitions.get(fetched.key) is not fetched:
             return
         if offsets is None:
@@ -325,10 +325,11 @@ class ReplicaFetcher:
             self._failed(fetched, error)
 
     def _failed(self, fetched: FetchedPartition, error: Exception) -> None:
-        """Start again later, from the log as it is then: the failed work may have been done in part."""
+        """Schedule a restart from the log's state at that time, because the failed operation may be partly done."""
         name, delay_ms = f"{fetched.partition.topic}-{fetched.partition.index}", float(self._ports.settings.backoff_ms)
         if isinstance(error, KafkaError):
-            # A torn batch may be complete in the next response. After a directory failure the metadata ends the fetch.
+            # A torn batch may be complete in the next response. After a directory failure, new metadata stops the
+            # fetch.
             log.warning("%s: cannot replicate %s: %s", self._client_id, name, error)
         else:
             delay_ms = min(delay_ms * 2.0 ** min(fetched.failures, 16), _RETRY_MAX_MS)

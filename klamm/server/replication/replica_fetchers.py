@@ -20,7 +20,7 @@ class ReplicaFetchers:
         self._ports = ports
         self._per_leader = fetchers_per_leader
         self._fetchers: dict[tuple[int, int], ReplicaFetcher] = {}
-        """By leader id and fetcher number."""
+        """The fetchers by (leader id, fetcher number)."""
         self._assigned: dict[Key, tuple[int, int]] = {}
 
     @property

@@ -1,4 +1,4 @@
-"""Lookup of the partitions that have a replica on this broker, by topic name or id, with Kafka's error codes."""
+"""Lookup of this broker's replicas by topic name or id, with Kafka's error codes for those that it does not have."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
 
 class ReplicaIndex:
-    """Iteration returns the partitions that this broker leads."""
+    """An index of the leader and follower replicas on this broker. Iterating yields the partitions that it leads."""
 
     def __init__(self) -> None:
         self.image: MetadataImage | None = None
-        """The metadata that the replicas follow."""
+        """The latest metadata image given to the replicas."""
         self._led_by_name: dict[tuple[str, int], Partition] = {}
         self._led_by_id: dict[tuple[bytes, int], Partition] = {}
         self._followed_by_name: dict[tuple[str, int], FollowedPartition] = {}
         self._followed_by_id: dict[tuple[bytes, int], FollowedPartition] = {}
         self._offline: dict[tuple[str, int], bytes | None] = {}
-        """(topic, partition) to topic id, for replicas that are or may be in a failed directory."""
+        """The topic ids of replicas that are or may be in a failed directory, by (topic, partition)."""
 
     def __iter__(self) -> Iterator[Partition]:
         return iter(self._led_by_name.values())
@@ -37,17 +37,18 @@ class ReplicaIndex:
 
     @property
     def count(self) -> int:
-        """The replicas on this broker, led and followed."""
+        """The number of leader and follower replicas on this broker."""
         return len(self._led_by_name) + len(self._followed_by_name)
 
     @property
     def offline_count(self) -> int:
-        """The replicas that are or may be in a failed directory."""
+        """The number of replicas that are or may be in a failed directory."""
         return len(self._offline)
 
     def get(self, topic: str, index: int) -> Partition:
-        """A partition that this broker leads. Raises KafkaError: UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER or
-        KAFKA_STORAGE_ERROR.
+        """Return a partition that this broker leads.
+
+        Raises KafkaError with UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
         """
         partition = self._led_by_name.get((topic, index))
         if partition is None:
@@ -55,18 +56,18 @@ class ReplicaIndex:
         return partition
 
     def led(self, *, by_id: bool) -> Mapping[tuple[Any, int], Partition]:
-        """The partitions that this broker leads, by the name or id of the topic and the index. It follows changes."""
+        """Return a live view of the partitions that this broker leads, keyed by (topic name or id, partition)."""
         return self._led_by_id if by_id else self._led_by_name
 
     def leads(self, topic: str, index: int) -> bool:
-        """Whether this broker leads a partition, and its log is open."""
+        """Return whether this broker leads a partition and has opened its log."""
         return (topic, index) in self._led_by_name
 
     def at_epoch(self, topic: str, index: int, leader_epoch: int) -> Partition:
-        """A partition that this broker leads in that epoch (-1: any).
+        """Return a partition that this broker leads in the given epoch. An epoch of -1 matches any.
 
-        Raises KafkaError as `get` does, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. The epoch is checked first, on
-        followers as well.
+        Raises KafkaError as `get` does, or with FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. The epoch is checked
+        first, even on a follower.
         """
         partition = self._led_by_name.get((topic, index))
         replica = partition or self._followed_by_name.get((topic, index))
@@ -77,14 +78,14 @@ class ReplicaIndex:
         return partition
 
     def by_id(self, topic_id: bytes, index: int) -> Partition:
-        """A partition that this broker leads. Raises KafkaError as `get` does, or UNKNOWN_TOPIC_ID."""
+        """Return a partition that this broker leads, by topic id. Raises KafkaError like `get`, or UNKNOWN_TOPIC_ID."""
         partition = self._led_by_id.get((topic_id, index))
         if partition is None:
             raise KafkaError(self._error_by_id(topic_id, index))
         return partition
 
     def readable(self, topic: str | bytes, index: int) -> Replica:
-        """A partition by topic name or id, led or followed. Raises KafkaError as `get` and `by_id` do."""
+        """Return a leader or follower replica by topic name or id. Raises KafkaError as `get` and `by_id` do."""
         if isinstance(topic, bytes):
             replica = self._led_by_id.get((topic, index)) or self._followed_by_id.get((topic, index))
         else:
@@ -100,7 +101,7 @@ class ReplicaIndex:
         return errors.UNKNOWN_TOPIC_ID if topic is None else self._error(topic.name, index)
 
     def _error(self, topic: str, index: int) -> int:
-        """Why this broker does not lead a partition."""
+        """Return the error code that says why this broker does not lead a partition."""
         if self.image is None:
             # The broker is starting. The partition may exist, and this broker may lead it soon.
             return errors.NOT_LEADER_OR_FOLLOWER

@@ -1,6 +1,6 @@
-"""The partitions that have a replica on this broker. They follow the metadata image.
+"""Manages this broker's replicas according to the metadata image, like Kafka's ReplicaManager.
 
-A metadata change creates, updates and deletes logs here, and makes their replicas leaders and followers.
+Each metadata change creates, updates or deletes logs, and makes replicas leaders or followers.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
 _PARTITIONS_PER_STEP: Final = 8
-"""For work that takes a few microseconds per partition."""
+"""How many partitions are processed per step when each takes only a few microseconds."""
 
 
 class Replicas(ReplicaIndex):
-    """`ports` None: the broker does not replicate with others."""
+    """All replicas on this broker. Without `ReplicationDependencies`, it does not replicate with other brokers."""
 
     def __init__(
         self, node_id: int, log_dirs: LogDirs, settings: Settings, ports: ReplicationDependencies | None = None
@@ -59,12 +59,15 @@ class Replicas(ReplicaIndex):
         self._applied_offset = -1
         self._listeners: list[Callable[[Partition, bool], None]] = []
         self._unopened: set[TopicIdPartition] = set()
-        """Partitions that could not be opened because of the limit of open files."""
+        """Partitions whose log could not be opened yet, because of the open file limit or a file in use."""
         self._refilling: set[TopicIdPartition] = set()
-        """Lost replicas with a new log. The metadata keeps them as lost until they are in sync again."""
+        """Lost replicas that are being refetched into a new log.
+
+        The metadata marks them as lost until they are in sync.
+        """
         self._retry_timer: Timer | None = None
         self._awaited: dict[tuple[bytes, int], Reply[None]] = {}
-        """Partitions, by topic id and index, that requests wait for until this broker leads them."""
+        """Replies that resolve when this broker starts leading a partition, by (topic id, partition)."""
         self.report_directory: Callable[[bytes, int, bytes], None] = lambda _topic_id, _index, _directory_id: None
         """Called with (topic id, partition, directory id) of a replica whose directory differs from the metadata."""
         self.moves = LogDirMoves(
@@ -82,12 +85,12 @@ class Replicas(ReplicaIndex):
 
     @property
     def leader_quota(self) -> ReplicationQuota:
-        """The throttle for fetches of followers from this broker."""
+        """The throttle for followers that fetch from this broker."""
         return self._context.leader_quota
 
     @property
     def fetcher_requests(self) -> dict[str, int]:
-        """The fetch requests to other brokers by fetcher."""
+        """The number of Fetch requests that each replica fetcher has sent."""
         return self._context.fetcher_requests
 
     @property
@@ -96,15 +99,15 @@ class Replicas(ReplicaIndex):
         return self._context.selects_by_rack
 
     def on_leadership(self, listener: Callable[[Partition, bool], None]) -> None:
-        """Call `listener(partition, leads)` when this broker becomes the leader of a partition, or is no longer."""
+        """Call `listener(partition, leads)` whenever this broker gains or loses the leadership of a partition."""
         self._listeners.append(listener)
 
     # -- following the metadata --
 
     def start(self, image: MetadataImage) -> None:
-        """Start all replicas of this broker: at once if there are few, else over several turns of the event loop.
+        """Start all replicas, spread over several event loop iterations if there are many.
 
-        The logs must be loaded. Later changes come through `publish`.
+        The logs must already be loaded. Later metadata changes arrive through `publish`.
         """
         self.image = self._context.image = image
         self._context.reconfigure()
@@ -121,27 +124,30 @@ class Replicas(ReplicaIndex):
         self._applied_offset = image.offset
 
     def applied_offset(self, last_offset: int) -> int:
-        """The offset up to which the replicas have applied the metadata; `last_offset` is that of the latest image."""
+        """Return the metadata offset that the replicas have fully applied.
+
+        `last_offset` is the latest image's offset.
+        """
         return last_offset if self._lane.is_idle else self._applied_offset
 
     def applied(self) -> Reply[None]:
-        """Resolved when the replicas have applied the latest metadata."""
+        """Return a reply that resolves when the replicas have applied the latest metadata."""
         reply: Reply[None] = Reply()
 
         def resolve() -> Iterator[None]:
             reply.resolve(None)
             yield None
 
-        # In a turn of its own: this may be called while the metadata is being published.
+        # Defer this, because it may be called while the metadata is being published.
         self._context.clock.call_soon(lambda: self._lane.do(resolve()))
         return reply
 
     def is_behind(self, image: MetadataImage) -> bool:
-        """Whether the replicas may not have applied an image yet. Others can get it before they do."""
+        """Return whether the replicas may not have applied `image` yet. Other code can see an image before they do."""
         return not self._lane.is_idle or self.image is None or self.image.offset < image.offset
 
     def leading(self, image: MetadataImage, topics: Iterable[TopicImage]) -> Work[None]:
-        """Wait until this broker leads its partitions of these topics, or has failed to."""
+        """Wait until this broker has opened the partitions of `topics` that it leads, or has failed to open them."""
         pace = Pace(256)
         for topic in topics:
             for index, registration in topic.partitions.items():
@@ -159,7 +165,7 @@ class Replicas(ReplicaIndex):
             self._log_dirs.runtime.steps.queue(partial(reply.resolve, None))
 
     def publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Apply a metadata change: at once if it is small, else over several turns of the event loop."""
+        """Apply a metadata change, spread over several event loop iterations if it is large."""
         self.image = self._context.image = image
         self._lane.do(self._apply(delta, image))
 
@@ -171,7 +177,7 @@ class Replicas(ReplicaIndex):
         if key not in self._led_by_id and key not in self._followed_by_id:
             while (deletion := self._log_dirs.settling(tp.name, tp.partition_id)) is not None:
                 yield deletion
-                if deletion.error is not None:  # other partitions do not wait for a file in use
+                if deletion.error is not None:  # a file is in use: do not hold up the other partitions
                     self._open_later(tp)
                     return
         name = f"{tp.name}-{tp.partition_id}"
@@ -182,7 +188,7 @@ class Replicas(ReplicaIndex):
         yield None
 
     def _guarded(self, name: str, work: Callable[[], object]) -> None:
-        """Run `work` for one partition or topic. An error does not keep the others from following the metadata."""
+        """Run `work` for one partition or topic, and log any error so that the others still get the metadata change."""
         try:
             work()
         except KafkaError as error:
@@ -191,7 +197,7 @@ class Replicas(ReplicaIndex):
             log.exception("cannot apply the metadata to %s", name)
 
     def _apply(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[Reply[None] | None]:
-        """One partition per step."""
+        """Apply a metadata delta, one partition per step."""
         self._leadership.on_metadata_change()
         if delta.topics is not None:
             changes = delta.topics.local_changes(self._node_id)
@@ -214,7 +220,7 @@ class Replicas(ReplicaIndex):
         self.read_done()
 
     def _on_brokers_changed(self) -> Iterator[None]:
-        """The high watermark and DeleteRecords requests do not wait for fenced brokers."""
+        """Recheck high watermarks and DeleteRecords requests, which do not wait for fenced brokers."""
         for number, partition in enumerate(list(self)):
             if partition.replication is not None:
                 self._guarded(f"{partition.topic}-{partition.index}", partition.advance)
@@ -248,7 +254,7 @@ class Replicas(ReplicaIndex):
     # -- leading and following --
 
     def _lead(self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration) -> None:
-        """Become the leader, or stay it with a new registration."""
+        """Become the partition's leader, or apply a new registration if this broker already leads it."""
         topic, topic_id, index = tp
         partition = self._led_by_id.get((topic_id, index))
         if partition is not None:
@@ -308,14 +314,14 @@ class Replicas(ReplicaIndex):
     def _open(
         self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration
     ) -> PartitionLog | None:
-        """Open or create the log of a partition. On an error the partition is offline, and the result is None."""
+        """Open or create a partition's log. Return None if it is offline or cannot be opened yet."""
         key = tp.name, tp.partition_id
         if self._offline.get(key) == tp.topic_id:
             return None
         existing = self._log_dirs.get(*key)
         if existing is None and registration.directory(self._node_id) == LOST_DIR:
             if not registration.has_leader:
-                return None  # the directory may yet be put back
+                return None  # the user may still restore the directory
             self._refilling.add(tp)
         config = self._settings.log_config(image, tp.name) if existing is None else existing.config
         requested = self.moves.requested_directory(*key) if existing is None else None
@@ -419,7 +425,7 @@ class Replicas(ReplicaIndex):
             followed.log = moved
 
     def on_directory_offline(self, logs: Sequence[PartitionLog]) -> None:
-        """The directory of `logs` has failed: requests for their partitions get KAFKA_STORAGE_ERROR."""
+        """Take the partitions of a failed directory offline. Requests for them then get KAFKA_STORAGE_ERROR."""
         for lost in logs:
             key = lost.topic, lost.partition
             self._offline[key] = lost.topic_id

@@ -1,6 +1,6 @@
-"""What the replicas of a broker share: the metadata's view of brokers, ISR changes, fetchers, throttles, wakeups.
+"""State shared by all replicas of a broker: other brokers' status, ISR changes, fetchers, throttles and wakeups.
 
-Without `ReplicationDependencies` the broker sends no requests. That is enough for partitions with one replica.
+Without `ReplicationDependencies`, the broker sends no requests, which is enough for single-replica partitions.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
 
 class ReplicationDependencies(NamedTuple):
-    """What replication with other brokers needs. `broker_epoch`: this broker's, -1 before it is registered."""
+    """The dependencies for replicating with other brokers.
+
+    `broker_epoch` returns this broker's, or -1 if unregistered.
+    """
 
     channels: Channels
     controller: ControllerClient
@@ -69,7 +72,7 @@ class ReplicationContext:
         """The throttle for moves between log directories; it applies to all replicas."""
         self._isr_changes: IsrChanges | None = None
         self._fetchers: ReplicaFetchers | None = None
-        """Both are created when first used: a single broker needs neither."""
+        """`_isr_changes` and `_fetchers` are created on first use, because a single broker needs neither."""
         self._timer: Timer | None = None
         self._is_closed = False
 
@@ -130,7 +133,7 @@ class ReplicationContext:
         return quota
 
     def _rate(self, setting: str) -> float:
-        """Bytes per second. Rates are dynamic settings of this broker or of all brokers, never in its properties."""
+        """Return a throttle rate in bytes per second. Rates can only be set dynamically, per broker or cluster-wide."""
         image = self.image or EMPTY
         for name in (str(self._node_id), ""):
             text = image.config(BROKER_RESOURCE, name).get(setting)
@@ -166,7 +169,7 @@ class ReplicationContext:
         self._to_wake.append(waiting)
 
     def wake_soon(self) -> None:
-        """Call `read_done` in the next turn of the event loop, for changes outside of a read event."""
+        """Call `read_done` in the next event loop iteration, for changes made outside a read event."""
         if self._to_wake and not self._wakes_soon:
             self._wakes_soon = True
             self.clock.call_soon(self._wake)
@@ -176,7 +179,7 @@ class ReplicationContext:
         self.read_done()
 
     def read_done(self) -> None:
-        """A read event is over: wake the requests that wait for what it has changed."""
+        """Wake the requests that wait for partitions that have changed. Called at the end of each read event."""
         while self._to_wake:
             to_wake, self._to_wake[:] = list(self._to_wake), []
             for waiting in to_wake:
@@ -188,8 +191,9 @@ class ReplicationContext:
     # -- other brokers --
 
     def is_eligible(self, replica_id: int, broker_epoch: int | None) -> bool:
-        """Whether a broker may join the ISR: it is neither fenced nor shutting down, and has not restarted since its
-        last fetch.
+        """Return whether a broker may join the ISR: it is active, and has not restarted since its last fetch.
+
+        Active means neither fenced nor shutting down.
         """
         broker = None if self.image is None else self.image.cluster.brokers.get(replica_id)
         return (
@@ -204,12 +208,12 @@ class ReplicationContext:
         return broker is not None and not broker.fenced
 
     def is_stale(self, replica_id: int, broker_epoch: int) -> bool:
-        """Whether a fetch is from before the broker's last restart."""
+        """Return whether a fetch with this broker epoch was sent before the broker's last restart."""
         broker = None if self.image is None else self.image.cluster.brokers.get(replica_id)
         return broker is not None and UNKNOWN < broker_epoch < broker.broker_epoch
 
     def endpoint(self, broker_id: int) -> Endpoint | None:
-        """A broker's listener for other brokers."""
+        """Return a broker's inter-broker endpoint, or None if it is unknown."""
         broker = None if self.image is None else self.image.cluster.brokers.get(broker_id)
         if broker is None:
             return None

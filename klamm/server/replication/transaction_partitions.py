@@ -1,6 +1,7 @@
-"""Requests to transaction coordinators: is a partition part of a transaction, or add it (AddPartitionsToTxn, KIP-890).
+"""Asks transaction coordinators to verify or add a partition in a transaction (AddPartitionsToTxn, KIP-890).
 
-Each coordinator gets one request at a time. What is asked meanwhile, or in one turn of the event loop, shares the next.
+Each coordinator gets one request at a time. Queries made in the meantime, or in the same event loop iteration, are
+batched into the next request.
 """
 
 from __future__ import annotations
@@ -32,18 +33,18 @@ _CLIENT_ID: Final = "klamm-node-transactions"
 
 
 class Operation(Enum):
-    """What the client's request version allows."""
+    """What the broker asks the coordinator to do, which depends on the version of the client's request."""
 
     VERIFY = auto()
-    """The client adds its partitions itself, and does not know TRANSACTION_ABORTABLE."""
+    """Only verify. The client adds its partitions itself, and does not know TRANSACTION_ABORTABLE."""
     VERIFY_OR_ABORT = auto()
-    """The same for a client that knows TRANSACTION_ABORTABLE."""
+    """Only verify, for a client that knows TRANSACTION_ABORTABLE."""
     ADD = auto()
     """Transaction version 2: the broker adds the partition for the client."""
 
 
 class _Transaction:
-    """The partitions to ask for in one transaction. Each reply resolves with an error code."""
+    """The queued queries for one transaction's partitions. Each reply resolves with an error code."""
 
     __slots__ = ("operation", "partitions", "producer")
 
@@ -70,21 +71,24 @@ class _Transaction:
 
 
 _Transactions = dict[str, _Transaction]
-"""By transactional id."""
+"""Queued queries by transactional id."""
 
 
 class _Coordinator:
-    """One broker that coordinates transactions."""
+    """The channel to one transaction coordinator, and the queries waiting to be sent to it."""
 
     def __init__(self, channel: BrokerChannel) -> None:
         self.channel = channel
         self.unsent: _Transactions = {}
         self.is_busy = False
-        """Whether a request is on its way, or will be sent in the next turn."""
+        """Whether a request is in flight or scheduled for the next event loop iteration."""
 
 
 class TransactionPartitions:
-    """Asks the coordinators of all transactions. `image` returns the current metadata."""
+    """A client for all transaction coordinators, like Kafka's AddPartitionsToTxnManager.
+
+    `image` returns the metadata.
+    """
 
     def __init__(
         self, channels: BrokerChannels, image: Callable[[], MetadataImage | None], request_timeout_ms: float
@@ -95,7 +99,10 @@ class TransactionPartitions:
     def ask(
         self, transactional_id: str, producer: tuple[int, int], partition: tuple[str, int], operation: Operation
     ) -> Reply[int]:
-        """`producer` is its id and epoch. Resolves with an error code, NONE if the partition is in the transaction."""
+        """Verify or add a partition in a transaction. `producer` is (producer id, epoch).
+
+        The reply resolves with an error code, which is NONE if the partition is in the transaction.
+        """
         coordinator = self._coordinator(transactional_id)
         if coordinator is None:
             return _resolved(errors.COORDINATOR_NOT_AVAILABLE)
@@ -103,7 +110,8 @@ class TransactionPartitions:
         if found is not None and (found.producer, found.operation) != (producer, operation):
             if found.producer[1] > producer[1]:
                 return _resolved(errors.INVALID_PRODUCER_EPOCH)
-            # As in Kafka: a producer with the same epoch retries, and gets an error to retry.
+            # As in Kafka, the same epoch means that the producer is retrying, so the older query gets a retriable
+            # error.
             is_fenced = found.producer[1] < producer[1]
             found.fail(errors.INVALID_PRODUCER_EPOCH if is_fenced else errors.NETWORK_EXCEPTION)
             found = None
@@ -116,7 +124,7 @@ class TransactionPartitions:
         return reply
 
     def close(self) -> None:
-        """The broker stops: all requests fail."""
+        """Close all channels at shutdown, which fails the pending requests."""
         for coordinator in self._coordinators.values():
             coordinator.channel.close()
 
@@ -152,7 +160,7 @@ class TransactionPartitions:
                 if row.transactional_id in sent:
                     _resolve(sent[row.transactional_id], row)
             for found in sent.values():
-                found.fail(errors.NETWORK_EXCEPTION)  # what the response does not name
+                found.fail(errors.NETWORK_EXCEPTION)  # fails only the partitions missing from the response
         self._send(coordinator)
 
 
@@ -163,14 +171,14 @@ def _resolved(code: int) -> Reply[int]:
 
 
 def _code_of_all(result: Message | Exception) -> int:
-    """The error code of a whole response."""
+    """Return the error code that applies to the whole response, or NONE."""
     if isinstance(result, KafkaError):
         log.warning("cannot ask a transaction coordinator for partitions: %s", result)
         return errors.NETWORK_EXCEPTION
     if isinstance(result, Exception):
         raise result
     assert isinstance(result, AddPartitionsToTxnResponse)
-    # Clients must not believe that they lack a permission.
+    # It is the broker that lacks the permission, so do not pass that error on to the client.
     is_refused = result.error_code == errors.CLUSTER_AUTHORIZATION_FAILED
     return errors.INVALID_TXN_STATE if is_refused else result.error_code
 
@@ -180,7 +188,7 @@ def _resolve(found: _Transaction, row: AddPartitionsToTxnResponse.AddPartitionsT
         for result in topic.results_by_partition:
             code = result.partition_error_code
             if code == errors.PRODUCER_FENCED:
-                code = errors.INVALID_PRODUCER_EPOCH  # the one that producers expect
+                code = errors.INVALID_PRODUCER_EPOCH  # the code that producers expect
             elif code == errors.TRANSACTION_ABORTABLE and found.operation is Operation.VERIFY:
                 code = errors.INVALID_TXN_STATE
             reply = found.partitions.get((topic.name, result.partition_index))

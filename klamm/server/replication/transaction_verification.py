@@ -1,6 +1,6 @@
-"""Before the first batch of a transaction in a partition, its coordinator must confirm the partition (KIP-890).
+"""Verifies with the coordinator that a partition is in a transaction before the first batch is appended (KIP-890).
 
-The batch waits for that, and later ones of its producer wait behind it. Other batches are not affected.
+That batch waits for the result, and later batches of the same producer queue behind it. Other batches are not affected.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _TO_RETRY: Final = frozenset(
 
 
 class NotVerified(KafkaError):
-    """A batch is refused before its log is asked. Some errors have a message for the client, as in Kafka."""
+    """A batch was rejected before it reached the log. As in Kafka, only some errors have a message for the client."""
 
     def __init__(self, code: int, client_message: str | None = None) -> None:
         super().__init__(code, client_message)
@@ -44,14 +44,14 @@ class NotVerified(KafkaError):
 
 
 class Retries(NamedTuple):
-    """How long a batch waits for the end of the producer's transaction before."""
+    """The backoff and time limit for retries while the producer's previous transaction is still completing."""
 
     backoff_ms: float
     max_ms: float
 
 
 class _Waiting(NamedTuple):
-    """A batch that waits. `batch` is a copy: the connection reuses its buffer."""
+    """A batch that is waiting for verification. `batch` is a copy, because the connection reuses its buffer."""
 
     transactional_id: str
     operation: Operation
@@ -61,16 +61,16 @@ class _Waiting(NamedTuple):
 
     @property
     def producer(self) -> tuple[int, int, int]:
-        """Id, epoch, first sequence number."""
+        """The batch's (producer id, epoch, first sequence number)."""
         return _producer(self.batch)
 
 
 _Key = tuple[bytes, int, int]
-"""Topic id, partition, producer id."""
+"""A queue's key: (topic id, partition, producer id)."""
 
 
 class TransactionVerification:
-    """The verifications of one broker."""
+    """Verifies transactional batches on one broker, and queues them while it waits for the coordinator."""
 
     def __init__(
         self,
@@ -91,9 +91,9 @@ class TransactionVerification:
     def verify(
         self, partition: Partition, transactional_id: str, producer: tuple[int, int, int], operation: Operation
     ) -> Reply[int] | None:
-        """Allow `producer` (id, epoch, first sequence number) to begin a transaction in a partition.
+        """Verify that `producer` (id, epoch, first sequence number) may begin a transaction in a partition.
 
-        Returns None if it may append now, else a reply that resolves with an error code.
+        Returns None if it may append now, or else a reply that resolves with an error code.
         """
         producer_id, epoch, sequence = producer
         adds = operation is Operation.ADD
@@ -122,9 +122,9 @@ class TransactionVerification:
         batch: memoryview,
         acks: int,
     ) -> Appended | Reply[Appended]:
-        """Append a transactional batch of a client as `Partition.produce` does, after its verification.
+        """Verify a client's transactional batch, then append it as `Partition.produce` does.
 
-        Raises KafkaError, or resolves with it: NotVerified among them.
+        Errors, including NotVerified, are raised as KafkaError or resolve the reply.
         """
         producer = _producer(batch)
         key = partition.topic_id, partition.index, producer[0]
@@ -148,7 +148,7 @@ class TransactionVerification:
         asked.then(partial(self._verified, key, epoch, begun_ms))
 
     def _verified(self, key: _Key, epoch: int, begun_ms: float, result: int | Exception) -> None:
-        """Append or refuse the waiting batches with that epoch, in order."""
+        """Append or reject the waiting batches with this epoch, in order, now that the verification has a result."""
         queue = self._queues[key]
         is_late = self._clock.monotonic_ms() - begun_ms >= self._retries.max_ms
         if result == errors.CONCURRENT_TRANSACTIONS and queue[0].operation is Operation.ADD and not is_late:
@@ -186,7 +186,7 @@ class TransactionVerification:
         try:
             return self._replicas.by_id(key[0], key[1])
         except KafkaError as error:
-            if error.code == errors.UNKNOWN_TOPIC_ID:  # a client that names topics does not know this error
+            if error.code == errors.UNKNOWN_TOPIC_ID:  # clients that use topic names do not know this error
                 raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION) from None
             raise
 
@@ -212,7 +212,7 @@ def _producer(batch: memoryview) -> tuple[int, int, int]:
 
 
 def _refusal(code: int, operation: Operation) -> NotVerified:
-    """The error of a produced batch. Old clients do not retry on all errors of coordinators."""
+    """Translate a coordinator error for a Produce response. Old clients do not retry all coordinator errors."""
     if code == errors.INVALID_TXN_STATE:
         return NotVerified(code, "Partition was not added to the transaction")
     if code in _TO_RETRY or (code == errors.CONCURRENT_TRANSACTIONS and operation is not Operation.ADD):

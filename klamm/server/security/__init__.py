@@ -1,4 +1,4 @@
-"""Listeners authenticate their clients (`tls/`, `sasl/`), and an authorizer checks each request.
+"""Security: listeners authenticate their clients (`tls/`, `sasl/`), and an authorizer checks each request.
 
-Begin with `guarded_listener.py` and `authorizer.py`.
+Begin with `guarded_listener.py` for authentication and `authorizer.py` for authorization.
 """

@@ -1,6 +1,6 @@
-"""What a client must be allowed to do before a request is served: the form of the authorization rules.
+"""The building blocks of authorization rules, which say what permissions a request needs.
 
-The rules themselves are in the table of APIs (`server/network/api_table.py`).
+The rules themselves are in the API table (`server/network/api_table.py`) and in `api_rules.py`.
 """
 
 from __future__ import annotations
@@ -18,35 +18,35 @@ if TYPE_CHECKING:
 
 
 class Check(NamedTuple):
-    """One permission that a request needs. If it is missing, the request, or what it is needed for, is refused."""
+    """One permission that a request needs. Without it, the request or the affected element is denied."""
 
     operation: Operation
     type: ResourceType | None
-    """None: that of the element, which is a config resource."""
+    """The resource type. None means that each element is a config resource with its own type."""
     field: str = ""
-    """The field of the request with a name, or with an array of elements that have one; "" for the cluster.
+    """The request field that holds the resource name or an array of named elements, or "" for the cluster.
 
-    Elements are checked one by one: each that is refused gets an error of its own.
+    Array elements are checked individually, and each denied element gets its own error.
     """
     listed: str = ""
-    """The array of the response with all resources if the request names none: refused ones are left out."""
+    """The response array that lists all resources when the request names none. Denied resources are left out."""
     instead: tuple[Operation, ResourceType] | None = None
-    """A permission that suffices, too: on the cluster, or on any resource of the type."""
+    """An alternative permission that also suffices, either on the cluster or on any resource of the given type."""
     when: Callable[[Broker, Any], bool] | None = None
-    """The requests that need the permission; None for all."""
+    """A predicate that selects the requests which need the permission, or None if all do."""
     is_for_new: bool = False
-    """Only for topics that do not exist yet."""
+    """Whether the permission is needed only for topics that do not exist yet."""
     on_refusal: Callable[[Any], None] | None = None
     """Called with the request if some of its elements are refused."""
     hide: Callable[[Authorizer, RequestContext, Any], None] | None = None
-    """Removes from the response what the client may not see, whether or not this check has refused something."""
+    """Removes what the client may not see from the response. It is called even if this check denied nothing."""
 
 
 Access = tuple[Check, ...]
-"""The checks of an API, in their order."""
+"""The checks of an API, in the order in which they run."""
 
 NO_CHECK: Final[Access] = ()
-"""Every client may send it."""
+"""The rule for APIs that any client may use."""
 
 
 def on_cluster(operation: Operation, *, instead: tuple[Operation, ResourceType] | None = None) -> Access:
@@ -68,5 +68,5 @@ def on_topics(
 
 
 def on_configs(operation: Operation) -> Access:
-    """Topics and groups by their names; brokers, their loggers and client metrics belong to the cluster."""
+    """Check config resources: topics and groups by name; brokers, loggers and client metrics as the cluster."""
     return (Check(operation, None, "resources"),)

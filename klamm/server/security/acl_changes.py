@@ -1,4 +1,4 @@
-"""Lets changed access rules apply to consumers that are reading already."""
+"""Makes ACL changes take effect for consumers that are already fetching."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 
 class AclChanges(Service):
-    """Ends the fetch sessions of consumers. A topic is checked when a request names it, as the first of a session."""
+    """Closes consumers' fetch sessions when ACLs change, because a topic is authorized only when a request names it."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
 
     async def start(self, image: MetadataImage) -> None:
-        """Have the authorizer read all rules before there are clients: thousands of them would hold these up."""
+        """Index the ACLs at startup, so that the first request does not wait for that."""
         if (authorizer := authorizer_of(self._broker)) is not None:
             authorizer.refused(RequestContext(-1, 0, None, "", "", -1), Operation.READ, ())
 

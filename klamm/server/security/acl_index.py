@@ -1,4 +1,4 @@
-"""The access rules of one metadata image, arranged so that a decision looks only at those of its resource."""
+"""An index of the ACLs in a metadata image, so that a decision examines only the ACLs that match its resource."""
 
 from __future__ import annotations
 
@@ -24,16 +24,18 @@ _IMPLIED: Final = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""What is allowed together with an operation."""
+"""For each operation, the operation that allowing it also allows."""
 
 
 class Rule(NamedTuple):
+    """One ACL without its resource, with the operations as bit masks."""
+
     principal: str
     host: str | AddressRange
     operations: int
-    """Bit n: the operation with code n."""
+    """A bit mask in which bit n stands for the operation with code n, including implied operations."""
     named: int
-    """The same without implied operations."""
+    """The bit mask without implied operations."""
     is_denial: bool
 
     def applies(self, principal: str, host: str) -> bool:
@@ -43,11 +45,13 @@ class Rule(NamedTuple):
 
 
 class AclIndex:
+    """ACLs by resource type and literal name or prefix."""
+
     def __init__(self, acls: Iterable[AccessControlEntryRecord]) -> None:
         self._literal: dict[tuple[int, str], list[Rule]] = {}
         self._prefixed: dict[tuple[int, str], list[Rule]] = {}
         self._lengths: dict[int, list[int]] = {}
-        """Those of prefixes, by resource type."""
+        """The sorted lengths of all ACL prefixes, by resource type."""
         for acl in acls:
             self.add(acl)
 
@@ -59,7 +63,7 @@ class AclIndex:
                 insort(lengths, length)
 
     def remove(self, acl: AccessControlEntryRecord) -> None:
-        """Remove a rule that was added."""
+        """Remove an ACL that was added earlier."""
         rules_by_name, key = self._rules_of(acl), (acl.resource_type, acl.resource_name)
         rules_by_name[key].remove(_rule(acl))
         if not rules_by_name[key]:
@@ -69,7 +73,7 @@ class AclIndex:
         return self._literal if acl.pattern_type == LITERAL else self._prefixed
 
     def decide(self, principal: str, host: str, operation: int, resource: Resource) -> bool | None:
-        """Whether a principal may do something; None if no rule is about the resource. A denial has precedence."""
+        """Return whether a principal may perform an operation, or None if no ACL matches the resource. Deny wins."""
         is_allowed = None
         for rules in self._about(resource):
             is_allowed = is_allowed or False
@@ -81,7 +85,10 @@ class AclIndex:
         return is_allowed
 
     def allows_any(self, principal: str, host: str, operation: int, resource_type: ResourceType) -> bool:
-        """Whether an operation is allowed on a possible resource of a type. Implied operations do not count."""
+        """Return whether an operation is allowed on any possible resource of a type.
+
+        Implied operations do not count.
+        """
         literal = list(self._names(self._literal, principal, host, operation, resource_type))
         denied = {name for name, is_denial in literal if is_denial}
         if WILDCARD in denied:
@@ -113,7 +120,7 @@ class AclIndex:
         operation: int,
         resource_type: int,
     ) -> Iterator[tuple[str, bool]]:
-        """The names in the rules for an operation, and whether it is denied there."""
+        """Yield (resource name, is_denial) for each ACL that applies to this principal, host and operation."""
         for (found_type, name), rules in rules_by_name.items():
             if found_type == resource_type:
                 for rule in rules:
@@ -136,5 +143,5 @@ def _host(text: str) -> str | AddressRange:
         return canonical(text) or text  # Java writes IPv6 addresses without "::"
     try:
         return parse_range(text)
-    except ValueError:  # it was stored without a check, and matches no client, as in Kafka
+    except ValueError:  # stored without validation; as in Kafka, it matches no client
         return text

@@ -28,9 +28,9 @@ def _is_from_consumer(broker: Broker, fetch: Any) -> bool:
 
 
 def _without_session(fetch: Any) -> None:
-    """A fetch session would contain the refused topics no more, and so never read them again.
+    """Make a fetch with denied topics sessionless, so that the client lists all topics in every request.
 
-    The client names all topics in every request instead.
+    A session would drop the denied topics, and never read them again even if access is granted later.
     """
     if fetch.session_epoch > 0:
         raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
@@ -38,7 +38,7 @@ def _without_session(fetch: Any) -> None:
 
 
 def _refuse_subscription(heartbeat: Any) -> None:
-    """Refuse the whole subscription: a member must not read only some of its topics without knowing."""
+    """Deny the whole subscription, so that a member never silently reads only some of its topics."""
     raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED)
 
 
@@ -67,12 +67,12 @@ def _is_from_broker(broker: Broker, add_partitions: Any) -> bool:
 
 
 def _adds_nothing(add_partitions: Any) -> None:
-    """All partitions are added or none: without an id, the handler responds with OPERATION_NOT_ATTEMPTED."""
+    """Clear the transactional id, so that the handler adds no partitions and responds with OPERATION_NOT_ATTEMPTED."""
     add_partitions.v3_and_below_transactional_id = None
 
 
 def _hide_new_settings(authorizer: Authorizer, context: RequestContext, response: Any) -> None:
-    """The settings of new topics need a permission of their own."""
+    """Hide the configs of newly created topics from a client that lacks DescribeConfigs on them."""
     created = [row for row in response.topics if not row.error_code]
     topics = {Resource(_TOPIC, row.name) for row in created}
     refused = authorizer.refused(context, Operation.DESCRIBE_CONFIGS, topics) if topics else ()

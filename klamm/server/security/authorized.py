@@ -1,6 +1,7 @@
-"""Authorized operations as bit fields (KIP-430) without an authorizer: all that a resource type has.
+"""The authorized-operations bit masks (KIP-430) that allow everything for each resource type.
 
-Bit n is the operation with code n.
+Handlers report these, and the authorizer, if there is one, clears the denied bits. Bit n stands for the operation with
+code n.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ _ERRORS: Final = {
 }
 _CONFIG_TYPES: Final = {TOPIC_RESOURCE: ResourceType.TOPIC, GROUP_RESOURCE: ResourceType.GROUP}
 _NAMES: Final = ("name", "topic", "topic_name", "group_id", "transactional_id", "resource_name")
-"""Fields that name an element."""
+"""The field names that can hold an element's resource name."""
 _OPERATION_FIELDS: Final = {
     "cluster_authorized_operations": ResourceType.CLUSTER,
     "topic_authorized_operations": ResourceType.TOPIC,
@@ -44,13 +44,13 @@ _ELEMENTS_PER_STEP: Final = 128
 
 
 class _Refused(NamedTuple):
-    """Elements of one array of a request that were not given to the handler."""
+    """The denied elements of one request array, which were withheld from the handler."""
 
     check: Check
     place: int
-    """Which element of the outer array they are in; 0 without one."""
+    """The index in the outer array if the array is nested, and 0 if not."""
     rest: Struct
-    """The request, or that element, with the refused elements alone."""
+    """A copy of the request, or of the outer element, that contains only the denied elements."""
     type: ResourceType
     is_all: bool
 
@@ -59,7 +59,7 @@ class _OperationFields(NamedTuple):
     """Fields of a response with the authorized operations of resources (KIP-430)."""
 
     array: str
-    """The array that has them in its elements; "" for the response itself."""
+    """The array whose elements have the field, or "" if it is a top-level field."""
     name: str
     type: ResourceType
 
@@ -85,12 +85,12 @@ def handle_allowed(
     handle: Callable[[Any], HandlerResult],
     request: Any,
 ) -> Work[HandlerResult]:
-    """Give `handle` the part of a request that the client may do."""
+    """Call `handle` with the authorized part of a request."""
     return Authorization(authorizer, broker, route, context).handle(request, handle)
 
 
 class Authorization:
-    """The checks of one request."""
+    """Authorizes one request, and filters its response."""
 
     def __init__(self, authorizer: Authorizer, broker: Broker, route: Route, context: RequestContext) -> None:
         self._authorizer, self._broker, self._route, self._context = authorizer, broker, route, context
@@ -98,7 +98,7 @@ class Authorization:
         self._lists: list[tuple[Check, int]] = []
 
     def allows_topic(self, topic: str | bytes | None) -> bool:
-        """Whether a small request that names one topic, by name or id, may be handled as it is."""
+        """Return whether a small request for one topic, given by name or id, is fully authorized."""
         for check in self._route.row.access:
             if check.type is ResourceType.TOPIC and topic is not None:
                 name = self._topic_name(topic) if isinstance(topic, bytes) else topic
@@ -107,9 +107,9 @@ class Authorization:
         return True
 
     def handle(self, request: Any, handle: Callable[[Any], HandlerResult]) -> Work[HandlerResult]:
-        """Have the allowed part of a request handled. The rest gets errors, or is left out of lists.
+        """Pass the authorized part of a request to `handle`. Denied elements get errors or are left out of listings.
 
-        Raises KafkaError if the whole request is refused.
+        Raises KafkaError if the whole request is denied.
         """
         request = copy(request)
         for check in self._route.row.access:
@@ -208,7 +208,7 @@ class Authorization:
         setattr(holder, name, allowed)
 
     def _resource_of(self, check: Check, element: Any) -> Resource | None:
-        """What an element names; None if there is nothing to protect."""
+        """Return the resource that an element refers to, or None if it needs no check."""
         if check.type is ResourceType.CLUSTER:
             return CLUSTER
         name = element if isinstance(element, str) else self._name_of(element)
@@ -232,7 +232,7 @@ class Authorization:
     # -- the response
 
     def _leave_out(self, check: Check, place: int, response: Any) -> Work[Any]:
-        """The response without what the client may not see."""
+        """Return the response without the listed resources that the client may not see."""
         outer, _, name = check.listed.rpartition(".")
         holder = getattr(response, outer)[place] if outer else response
         if any(type(row) is bytes for row in getattr(holder, name)):
@@ -248,7 +248,7 @@ class Authorization:
         return response
 
     def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[Any]:
-        """The response with the operations that are allowed. Without DESCRIBE, as in Kafka, there are none."""
+        """Clear denied operations from the response's bit masks. As in Kafka, all are cleared without DESCRIBE."""
         if fields.array and any(type(row) is bytes for row in getattr(response, fields.array)):
             response = yield from self._decoded(response)
         for part in in_parts(getattr(response, fields.array) if fields.array else [response], _ELEMENTS_PER_STEP):
@@ -263,7 +263,7 @@ class Authorization:
         return response
 
     def _decoded(self, response: Any) -> Work[Any]:
-        """A response of which parts were encoded before."""
+        """Return a fully decoded copy of a response that has pre-encoded parts."""
         parts: list[RecordBytes] = []
         yield from encode_in_steps(response, parts, self._context.api_version)
         decoded, _ = yield from decode_in_steps(self._route.response, b"".join(parts), 0, self._context.api_version)
@@ -277,7 +277,7 @@ class Authorization:
             error = self._refusal(refused.type)
             name, rows = yield from error_rows(type(holder), self._context.api_version, error, refused.rest)
             results.append((holder, name, rows))
-            if refused.is_all:  # the handler was given an empty array, which means everything to some
+            if refused.is_all:  # the handler got an empty array, which some APIs take to mean everything
                 setattr(holder, name, [])
                 if hasattr(holder, "next_cursor"):
                     holder.next_cursor = None

@@ -1,4 +1,4 @@
-"""Puts TLS and SASL in front of a listener, as its security protocol says."""
+"""Adds TLS and SASL to a listener, according to its security protocol."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ log = logging.getLogger(__name__)
 
 
 class Guard:
-    """The TLS and SASL of a listener. Only its stores follow later changes of the settings."""
+    """A listener's TLS and SASL setup. Only the key store and trust store follow later config changes."""
 
     def __init__(self, broker: Broker, settings: ListenerSettings) -> None:
-        """Raises ConfigError."""
+        """Set up TLS and SASL from a listener's settings. Raises ConfigError."""
         self.settings, self._clock = settings, broker.clock
         self._broker = broker
         self.tls = self.sasl = None
@@ -41,7 +41,7 @@ class Guard:
             self.mapping_rules = parse_rules(settings.get("ssl.principal.mapping.rules"))
 
     def around(self, server: Server) -> Server:
-        """A server that finds out who a client is, and passes its requests to `server`."""
+        """Wrap `server` in one that authenticates each client before it passes on requests."""
         if self.sasl is not None:
             from klamm.server.security.sasl.server import SaslServer
 
@@ -54,14 +54,14 @@ class Guard:
 
 
 def guard_of(broker: Broker, endpoint: Endpoint) -> Guard:
-    """That of a listener which opens now, with the dynamic settings. Raises ConfigError."""
+    """Create the guard for a listener that is opening, from the current dynamic settings. Raises ConfigError."""
     settings = ListenerSettings(broker.setting_texts(), endpoint.name, endpoint.security_protocol)
     try:
         return Guard(broker, settings)
     except ConfigError as error:
         if settings.texts == broker.config.static:
             raise
-        # Only a running broker can delete a dynamic setting, so a wrong one must not prevent the start.
+        # A dynamic setting can only be deleted on a running broker, so an invalid one must not prevent startup.
         try:
             guard = Guard(broker, settings._replace(texts=broker.config.static))
         except ConfigError:

@@ -1,4 +1,4 @@
-"""The HTTP services of a node know the users, certificates and access rules of one of its listeners."""
+"""Secures a node's HTTP services with the users, certificates and ACLs of one of its Kafka listeners."""
 
 from __future__ import annotations
 
@@ -37,25 +37,25 @@ _NODE_HEADER: Final = "x-klamm-node"
 
 
 class HttpAccess:
-    """For all HTTP ports of a node. Raises ConfigError if the settings of the listener are not valid."""
+    """Authenticates and authorizes requests on all HTTP ports of a node. Raises ConfigError for invalid settings."""
 
     def __init__(self, broker: Broker, node_secret: str = "") -> None:
-        """`node_secret`: that of all nodes, if they have one."""
+        """`node_secret` is the secret that all nodes share, or "" if there is none."""
         listener = http_listener(broker.config)
         self._broker, self._node_secret = broker, node_secret
         self._streams: dict[StreamedBody, Callable[[], str | None]] = {}
-        """Open responses, each with a function that returns why it must end."""
+        """The open streaming responses, each with a function that returns a reason to end it, or None."""
         self._session_ms = 0
         self.description = f", protected like the listener {listener.name}"
-        """For the log."""
+        """A suffix for the log line that announces a service."""
         self._mechanisms: dict[str, Mechanism] = {}
         self._passwords: Passwords | None = None
         self.asks_users = asks_users(broker.config, listener)
-        """Whether nobody is served without a name."""
+        """Whether authentication is required."""
         self.own_headers = {_NODE_HEADER: node_secret} if node_secret else {}
-        """The headers for requests to the services of other nodes."""
+        """The authentication headers for requests to other nodes' HTTP services."""
         self.tls: TlsContext | None = None
-        """The context of HTTPS; None for HTTP."""
+        """The TLS context for HTTPS, or None for plain HTTP."""
         if listener.security_protocol == "PLAINTEXT":
             return
         guard = guard_of(broker, listener)
@@ -66,10 +66,10 @@ class HttpAccess:
             self.own_headers = self.own_headers or _own_login(broker, listener.name, self._mechanisms)
             self._passwords = Passwords(broker, [MECHANISMS[name] for name in self._mechanisms if name in MECHANISMS])
 
-    # -- who is there
+    # -- authentication
 
     def identify(self, request: Request, following: Handler) -> Response | Reply[Response]:
-        """A step of the HTTP server: finds out the principal of a request, or refuses it."""
+        """Authenticate a request and pass it to `following` with its principal, or reject it. This is middleware."""
         if self._is_from_node(request):
             return following(request._replace(principal=NODE_PRINCIPAL))
         if self._passwords is None:
@@ -86,7 +86,7 @@ class HttpAccess:
             found = None if isinstance(principal, Exception) else principal
             try:
                 response = self._identified(request, following, found)
-            except Exception as error:  # the server responds to it, as if it had called the service itself
+            except Exception as error:  # the server handles this as if it had called the service directly
                 later.resolve(error)
                 return
             if isinstance(response, Reply):
@@ -108,12 +108,12 @@ class HttpAccess:
             return refusal
         later: Reply[Response] = Reply()
         delay_ms = self._broker.config.int("connection.failed.authentication.delay.ms")
-        # So that passwords cannot be tried quickly.
+        # Delay the response to slow down password guessing.
         self._broker.clock.call_later(delay_ms, partial(later.resolve, refusal))
         return later
 
     def _is_from_node(self, request: Request) -> bool:
-        """Another node has checked the rights of the user for whom it asks."""
+        """Return whether the request has the node secret. The sending node has then already authorized its user."""
         given = request.headers.get(_NODE_HEADER, "")
         return bool(self._node_secret) and hmac.compare_digest(given.encode(), self._node_secret.encode())
 
@@ -141,10 +141,10 @@ class HttpAccess:
         assert self._passwords is not None
         return self._passwords.check(name, password)
 
-    # -- what they may do
+    # -- authorization
 
     def guarded(self, service: HttpService) -> Handler:
-        """The handler of a service, for those who have the rights that it asks for."""
+        """Return the service's handler, wrapped to reject users who lack the permissions that it needs."""
 
         def respond(request: Request) -> Response | Reply[Response]:
             if (refusal := self._missing_right(service, request)) is not None:
@@ -166,16 +166,16 @@ class HttpAccess:
                 )
         return None
 
-    # -- responses that go on
+    # -- streaming responses
 
     def end_refused_streams(self) -> None:
-        """Called when ACLs or users have changed."""
+        """End the streams whose users have lost access. Called when ACLs or users change."""
         for body, refusal in list(self._streams.items()):
             if (reason := refusal()) is not None:
                 body.fail(reason)
 
     def _watched(self, service: HttpService, request: Request, response: Response) -> Response:
-        """The response, with a stream that ends when its user would be refused, or has to authenticate again."""
+        """Wrap a streaming response so that it ends when its user loses access or must reauthenticate."""
         write, passwords, name = response.stream, self._passwords, request.principal.partition(":")[2]
         if write is None:
             return response
@@ -202,7 +202,7 @@ class HttpAccess:
 
 
 def _own_login(broker: Broker, listener: str, mechanisms: Iterable[str]) -> dict[str, str]:
-    """The header with this node's user, if it has one on the listener."""
+    """Return a Basic authorization header with this node's credentials for the listener, if it has any."""
     from klamm.server.security.sasl.mechanisms import login_modules
 
     for mechanism in mechanisms:
@@ -214,7 +214,7 @@ def _own_login(broker: Broker, listener: str, mechanisms: Iterable[str]) -> dict
 
 
 def _exchange(mechanism: Mechanism, message: bytes) -> str | Reply[str | None] | None:
-    """The principal after an exchange with one message, None if it is refused."""
+    """Run a one-message SASL exchange. Return the principal, or None if authentication fails."""
     exchange = mechanism()
 
     def principal(_: object) -> str | None:
@@ -228,7 +228,7 @@ def _exchange(mechanism: Mechanism, message: bytes) -> str | Reply[str | None] |
 
 
 class Passwords:
-    """Compares passwords with SCRAM credentials. That takes milliseconds of a thread, but only once for each user."""
+    """Checks passwords against SCRAM credentials. That takes milliseconds on a thread, so successes are cached."""
 
     def __init__(self, broker: Broker, mechanisms: list[int]) -> None:
         self._broker, self._mechanisms = broker, mechanisms
@@ -240,7 +240,7 @@ class Passwords:
         return next((known[code, name] for code in self._mechanisms if (code, name) in known), None)
 
     def check(self, name: str, password: str) -> str | Reply[str | None] | None:
-        """The principal of a user; None for a wrong password or an unknown name."""
+        """Return the user's principal, or None for a wrong password or an unknown user."""
         found = self.stored(name)
         mark = hmac.digest(self._secret, password.encode(), "sha256")
         verified = self._verified.get(name)

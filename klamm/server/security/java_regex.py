@@ -1,4 +1,4 @@
-"""Java's regular expressions and replacements, as the rules for principals have them."""
+"""Java's regular expression and replacement syntax, which principal mapping rules use."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ _REPLACED: Final = re.compile(r"\\(.)|\$\{([a-zA-Z][a-zA-Z0-9]*)\}|\$([0-9]+)|[$
 
 
 class JavaPattern:
-    """As in Java, `\\w`, `\\p{Alpha}` and `(?i)` only know ASCII, unless the expression has the flag `U` or `u`."""
+    r"""A Java regular expression. `\w`, `\p{Alpha}` and `(?i)` are ASCII-only unless the flag `U` or `u` is set."""
 
     def __init__(self, text: str) -> None:
-        """Raises ValueError."""
+        """Compile a pattern. Raises ValueError if it is invalid."""
         import regex
 
         parts = list(_PARTS.finditer(text))
@@ -49,12 +49,12 @@ class JavaPattern:
         return self._pattern.fullmatch(text) is not None
 
     def replace(self, text: str, replacement: str, *, is_repeated: bool = True) -> str:
-        """`replaceAll`, or `replaceFirst`. Raises ValueError if the replacement is not valid."""
+        """Replace matches like Java's `replaceAll` or `replaceFirst`. Raises ValueError for an invalid replacement."""
         result, copied, position = "", 0, 0
         while position <= len(text) and (found := self._pattern.search(text, position)) is not None:
             result += text[copied : found.start()] + self._expand(found, replacement)
             copied = found.end()
-            position = copied + (not found[0])  # `sub` would try a longer match at the place of an empty one
+            position = copied + (not found[0])  # unlike `sub`, skip ahead after an empty match
             if not is_repeated:
                 break
         return result + text[copied:]
@@ -66,7 +66,7 @@ class JavaPattern:
                 return escaped
             if name in self._pattern.groupindex:
                 return found[name] or ""
-            # The longest number that is a group.
+            # Like Java, use the longest run of digits that is a valid group number.
             for end in range(len(digits or ""), 0, -1):
                 if int(digits[:end]) <= self.group_count:
                     return f"{found[int(digits[:end])] or ''}{digits[end:]}"
@@ -78,7 +78,7 @@ class JavaPattern:
 def _translate(part: re.Match[str], has_unicode_classes: bool) -> str:
     if part["quoted"] is not None:
         return re.escape(part["quoted"])
-    if part[0] in "-~":  # doubled in a set, they are operators that Java does not have
+    if part[0] in "-~":  # doubled in a set, these are operators in `regex` but not in Java
         return f"\\{part[0]}"
     if part["group"]:
         return f"(?P={part['group']})"

@@ -1,7 +1,7 @@
-"""Checks changes of the TLS and SASL settings of a running broker, before it forwards them to the controller.
+"""Validates changes to a running broker's TLS and SASL settings, before they are forwarded to the controller.
 
-An open listener takes new stores, with Kafka's checks. Its other settings cannot change. Kafka accepts such a change
-and ignores it; klamm refuses it, unless the setting has no effect in klamm anyway.
+An open listener accepts a new key store or trust store, subject to Kafka's checks. Its other settings cannot change.
+Kafka accepts and ignores such a change, whereas klamm rejects it, unless the setting has no effect in klamm anyway.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ log = logging.getLogger(__name__)
 
 _KEY_STORE, _TRUST_STORE = "ssl.keystore.location", "ssl.truststore.location"
 _FLIGHTS_MAX: Final = 5
-"""A handshake needs fewer round trips."""
+"""An upper bound on the round trips of a TLS handshake."""
 
 
 def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
-    """`changed`: the configuration with the dynamic settings after the change. Raises ConfigError."""
+    """Validate `changed`, the configuration including dynamic settings after the change. Raises ConfigError."""
     before, after = broker.setting_texts(), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
     for warning in ignored_forms(changed):
@@ -120,7 +120,7 @@ def _alternative_names(certificate: x509.Certificate) -> set[x509.GeneralName]:
 
 
 def _shake_hands(client: Stores, server: Stores) -> None:
-    """A handshake in memory. Raises OSError if it fails."""
+    """Run a TLS handshake in memory. Raises OSError if it fails."""
     context, to_client, to_server = client.client_context(), ssl.MemoryBIO(), ssl.MemoryBIO()
     context.check_hostname = False
     unfinished = [

@@ -1,4 +1,4 @@
-"""The policies that the configuration of a node asks for."""
+"""Creates the request policies that a node's configuration asks for."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def new_policies(static: Mapping[str, str], metadata: MetadataNode) -> Policies | None:
-    """None if nothing restricts requests. `static`: the unparsed settings of the node."""
+    """Return the policies for a node's unparsed static settings, or None if no authorizer is configured."""
     settings = authorizer_settings(static)
     if settings is None:
         return None

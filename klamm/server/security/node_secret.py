@@ -1,4 +1,4 @@
-"""How nodes recognize each other where klamm, not the user, has set up the connection: by a secret that all have."""
+"""The shared secret with which nodes authenticate to each other on listeners that klamm, not the user, has set up."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _PROTOCOL_MAP: Final = "listener.security.protocol.map"
 
 
 def secret_from(environ: Mapping[str, str]) -> str:
-    """The secret in the environment; "" without one. Raises ConfigError."""
+    """Return the node secret from the environment, or "" if it is not set. Raises ConfigError."""
     secret = environ.get(VARIABLE, "").strip()
     if secret and not is_secret(secret):
         raise ConfigError(VARIABLE, None, "at least 16 letters, digits or signs of +/=._-")
@@ -47,20 +47,20 @@ def new_secret(entropy: Entropy) -> str:
 
 
 def node_login(secret: str) -> SaslLogin:
-    """For the listeners of `only_for_nodes`."""
+    """Return the login for listeners that `only_for_nodes` has set up."""
     from klamm.client.sasl_login import SaslLogin
 
     return SaslLogin("PLAIN", NODE_USER, secret)
 
 
 def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
-    """The `sasl.jaas.config` of a login that klamm has set up. The values need no escapes."""
+    """Return the `sasl.jaas.config` for a login that klamm sets up. The values must not need escaping."""
     module = f"org.apache.kafka.common.security.{_LOGIN_MODULES[mechanism.partition('-')[0]]}"
     return " ".join([module, "required", *(f'{name}="{value}"' for name, value in options.items())]) + ";"
 
 
 def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Settings above `given` with which the named listeners serve only nodes, and these are super users."""
+    """Return overrides for `given` that restrict the named listeners to nodes, and make nodes super users."""
     login = jaas_config("PLAIN", {"username": NODE_USER, "password": secret, f"user_{NODE_USER}": secret})
     entries = given.get(_PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)).split(",")
     kept = [entry for entry in entries if entry.strip() and entry.partition(":")[0].strip().upper() not in listeners]
@@ -77,9 +77,9 @@ def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, 
 
 
 def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Settings above `given` with which nodes that have no users of their own can form a quorum despite ACLs.
+    """Return overrides for `given` that let nodes without their own users form a quorum when ACLs are enabled.
 
-    Until a controller has the ACLs from the quorum, it serves only super users.
+    They are needed because a controller serves only super users until it has loaded the ACLs from the quorum.
     """
     authorizer = authorizer_settings(given)
     protocols = given.get(_PROTOCOL_MAP, "").upper().replace(" ", "")
@@ -89,7 +89,7 @@ def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
 
 
 def is_for_nodes(config: BrokerConfig, listener: str) -> bool:
-    """Whether `only_for_nodes` has set a listener up."""
+    """Return whether a listener was set up by `only_for_nodes`."""
     return f'username="{NODE_USER}"' in config.static.get(_login_setting(listener), "")
 
 

@@ -35,7 +35,7 @@ _RETRIEVERS: Final = tuple(f"{_TOKENS}.{kind}JwtRetriever" for kind in ("Default
 
 
 class TlsNetwork(TcpNetwork):
-    """TCP with the TLS settings of a listener."""
+    """A TCP network whose outgoing connections use a listener's TLS settings."""
 
     def __init__(self, config: BrokerConfig, listener: str, clock: Clock) -> None:
         from klamm.server.security.tls.context import CurrentTls, Stores
@@ -50,19 +50,19 @@ class TlsNetwork(TcpNetwork):
 
 
 def follow_stores(broker: Broker) -> None:
-    """Use the stores of the dynamic settings for new connections to other nodes."""
+    """Make new connections to other nodes use the key and trust stores from the dynamic settings."""
     for channels in (broker.controller.channels, *([broker.channels] if broker.lifecycle is not None else [])):
         if isinstance(network := channels.network, TlsNetwork):
             network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
 def channels_to_brokers(config: BrokerConfig, network: Network, runtime: Runtime) -> Channels:
-    """Raises ConfigError."""
+    """Return the channel factory for the inter-broker listener. Raises ConfigError."""
     return _channels(config, network, runtime, config.listeners.inter_broker, _BETWEEN_BROKERS)
 
 
 def channels_to_controllers(config: BrokerConfig, network: Network, runtime: Runtime) -> Channels:
-    """Raises ConfigError."""
+    """Return the channel factory for the first controller listener. Raises ConfigError."""
     listeners = config.listeners
     if not listeners.controller_names:
         return Channels(network, runtime.clock)
@@ -79,7 +79,7 @@ def _channels(
         try:
             login = _login(config, settings.of(config.string(mechanism_setting)), runtime, mechanism_setting)
         except ConfigError as error:
-            # A single node has no one to connect to.
+            # A single node connects to no other node, so it can do without a login.
             if config.quorum_voters.keys() == {config.node_id}:
                 log.warning("this node cannot authenticate to nodes that join it: %s", error)
             elif not is_standalone(config):
@@ -88,7 +88,7 @@ def _channels(
 
 
 def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, mechanism_setting: str) -> Login:
-    """The credentials of this node, from the login module of the listener. Raises ConfigError."""
+    """Return this node's credentials from the listener's login module. Raises ConfigError."""
     from klamm.client.sasl_login import PLAIN, SCRAM_HASHES, SaslLogin
     from klamm.server.security.sasl.jaas import login_modules, options_of
 
@@ -101,7 +101,7 @@ def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, m
 
         options = options_of(modules, "OAuthBearerLoginModule")
         return TokenLogin(_token_settings(settings), options, config.java_properties, runtime)
-    # As in Java, the first user of a section applies, also if it is in the module of another mechanism.
+    # As in Java, use the first credentials in the section, even if they belong to another mechanism's module.
     for _, options in modules:
         if "username" in options and "password" in options:
             is_token = options.get("tokenauth", "").lower() == "true"
@@ -111,7 +111,7 @@ def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, m
 
 
 def _token_settings(settings: ListenerSettings) -> dict[str, str]:
-    """Those for the issuer; none for unsecured tokens, which are Kafka's default. Raises ConfigError."""
+    """Return the token issuer settings, or {} for unsecured tokens, which are Kafka's default. Raises ConfigError."""
     from klamm.server.security.sasl.token_login import KEYS, URL
 
     handler = settings.get(LOGIN_HANDLER)

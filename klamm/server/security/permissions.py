@@ -18,7 +18,7 @@ log = logging.getLogger("klamm.authorizer")
 
 
 class Operation(IntEnum):
-    """Kafka's codes."""
+    """An ACL operation, with Kafka's codes."""
 
     READ = 3
     WRITE = 4
@@ -35,7 +35,7 @@ class Operation(IntEnum):
 
 
 class ResourceType(IntEnum):
-    """Kafka's codes."""
+    """An ACL resource type, with Kafka's codes."""
 
     TOPIC = 2
     GROUP = 3
@@ -46,7 +46,7 @@ class ResourceType(IntEnum):
 
 
 class Resource(NamedTuple):
-    """One resource. The cluster has a fixed name."""
+    """A resource that ACLs protect. The cluster resource has a fixed name."""
 
     type: ResourceType
     name: str
@@ -61,21 +61,21 @@ class Authorizer(Protocol):
     def refused(
         self, context: RequestContext, operation: Operation, resources: Collection[Resource]
     ) -> Collection[Resource]:
-        """Those of the resources on which the operation is not allowed."""
+        """Return the subset of `resources` on which the operation is denied."""
         ...
 
     def is_allowed_on_any(self, context: RequestContext, operation: Operation, type: ResourceType) -> bool:
-        """Whether the operation is allowed on at least one resource of the type, existing or not."""
+        """Return whether the operation is allowed on at least one resource of the type, whether or not it exists."""
         ...
 
 
 def authorizer_of(broker: Broker) -> Authorizer | None:
-    """None if everything is allowed."""
+    """Return the node's authorizer, or None if everything is allowed."""
     return None if broker.policies is None else broker.policies.authorizer
 
 
 def log_denial(context: RequestContext, operation: Operation, resource: Resource) -> None:
-    """Log that a request is refused, in the form of Kafka's authorizer log, for which people search."""
+    """Log a denied request in the format of Kafka's authorizer log, which is what people search for."""
     if log.isEnabledFor(logging.INFO):
         log.info(
             "Principal = %s is Denied operation = %s from host = %s on resource = %s:LITERAL:%s for request = %s",

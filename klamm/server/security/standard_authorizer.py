@@ -1,4 +1,4 @@
-"""Kafka's StandardAuthorizer: decides by the access rules in the metadata."""
+"""Kafka's StandardAuthorizer, which decides from the ACLs in the metadata."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DECISIONS_MAX: Final = 50_000
 
 
 class StandardAuthorizer:
-    """An `Authorizer`. It keeps its decisions until the rules change."""
+    """An `Authorizer` that caches its decisions until the ACLs change."""
 
     def __init__(
         self,
@@ -32,9 +32,9 @@ class StandardAuthorizer:
         *,
         allows_without_rules: bool = False,
     ) -> None:
-        """`acls` returns None until the node has read them. Requests of others than super users then raise KafkaError.
+        """`acls` returns None until the node has loaded them. Until then, all but super users get a KafkaError.
 
-        `allows_without_rules`: everyone may do everything with resources that no rule is about.
+        With `allows_without_rules`, everyone may access resources that have no ACLs.
         """
         self._too_early: set[str] = set()
         self._acls, self._super_users, self._default = acls, frozenset(super_users), allows_without_rules
@@ -52,7 +52,7 @@ class StandardAuthorizer:
         return [resource for resource in resources if not self._allows(context, operation, resource)]
 
     def is_allowed_on_any(self, context: RequestContext, operation: Operation, type: ResourceType) -> bool:
-        if not self.refused(context, operation, (Resource(type, "hardcode"),)):  # a name that Kafka uses
+        if not self.refused(context, operation, (Resource(type, "hardcode"),)):  # Kafka probes with the same name
             return True
         key = context.principal, context.client_host, operation, type
         decision = self._type_decisions.get(key)
@@ -63,7 +63,7 @@ class StandardAuthorizer:
         return decision
 
     def _refresh(self, principal: str) -> None:
-        """Apply changed rules. With thousands of them, a new index would take too long."""
+        """Apply ACL changes to the index incrementally, because rebuilding it for thousands of ACLs would be slow."""
         acls, indexed = self._acls(), self._indexed
         if acls is None:
             if principal not in self._too_early:

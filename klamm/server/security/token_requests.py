@@ -1,4 +1,4 @@
-"""What the handlers of delegation tokens have in common."""
+"""Shared code of the delegation token handlers."""
 
 from __future__ import annotations
 
@@ -24,14 +24,17 @@ NO_TIME: Final = -1
 
 
 def may_use_tokens(context: RequestContext) -> bool:
-    """Whether the client has proved who it is by something else than a token."""
+    """Return whether the client has authenticated, and not with a delegation token."""
     return context.principal != ANONYMOUS and not context.is_token
 
 
 def change_expiry(
     broker: Broker, context: RequestContext, decide: Callable[[int], Decision[int, Message]]
 ) -> Work[tuple[int, int]]:
-    """Execute a decision of the controller on a token; its argument is the time. Returns the error and the new time."""
+    """Renew or expire a token on the controller.
+
+    Return (error code, new expiry time). `decide` gets the current time.
+    """
     if not may_use_tokens(context):
         return errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, NO_TIME
     now_ms = broker.clock.time_ms()
@@ -45,12 +48,12 @@ def change_expiry(
 
 
 def is_allowed(broker: Broker, context: RequestContext, operation: Operation, kind: ResourceType, name: str) -> bool:
-    """Whether access rules let the client do something with a token or a user."""
+    """Return whether the ACLs allow the client an operation on a token or user resource."""
     authorizer = authorizer_of(broker)
     return authorizer is None or not authorizer.refused(context, operation, (Resource(kind, name),))
 
 
 def split_principal(principal: str) -> tuple[str, str]:
-    """The type and the name."""
+    """Split a principal into its type and name."""
     kind, _, name = principal.partition(":")
     return kind, name

@@ -1,4 +1,4 @@
-"""Which topics a client may not use, for requests whose topics the table of rules cannot name."""
+"""Topic authorization for handlers whose topics the declarative rules in the API table cannot reach."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 def refused_topics(
     broker: Broker, context: RequestContext, operation: Operation, names: Collection[str]
 ) -> Collection[str]:
-    """Those of the topics for which the client lacks the permission, in the order of `names`."""
+    """Return the topics in `names` on which the client lacks the permission, in the same order."""
     authorizer = authorizer_of(broker)
     if authorizer is None or not names:
         return ()
@@ -26,7 +26,7 @@ def refused_topics(
 def denied_topics(
     broker: Broker, context: RequestContext, operation: Operation, names: Collection[str]
 ) -> Collection[str]:
-    """The same for topics that the client has asked for, and gets an error for: each is logged."""
+    """Do what `refused_topics` does, and log each denial. Use this for topics that the client gets an error for."""
     denied = refused_topics(broker, context, operation, names)
     for name in denied:
         log_denial(context, operation, _topic(name))
@@ -34,7 +34,7 @@ def denied_topics(
 
 
 def uncreatable_topics(broker: Broker, context: RequestContext, names: Collection[str]) -> Collection[str]:
-    """Those of the topics that the client may not create. The permission on the cluster suffices for all."""
+    """Return the topics that the client may not create. Create permission on the cluster covers all topics."""
     authorizer = authorizer_of(broker)
     if authorizer is None or not authorizer.refused(context, Operation.CREATE, (CLUSTER,)):
         return ()

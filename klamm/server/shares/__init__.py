@@ -1,4 +1,5 @@
-"""The leader of a partition gives its records to the members of share groups (KIP-932).
+"""Share groups on the partition leader, which hands out records to group members and tracks them (KIP-932).
 
-Begin with `share_partition.py`; `delivery.py` has the states of the records.
+Begin with `share_partition.py`. `delivery.py` tracks the record states, and `acquiring.py` decides which records a
+member gets.
 """

@@ -16,7 +16,7 @@ from klamm.server.shares.share_sessions import Member, PartitionId
 
 
 class Acknowledged:
-    """The result for a partition: an error code, and perhaps a message."""
+    """The result of acknowledging one partition: an error code and an optional message."""
 
     __slots__ = ("code", "message")
 
@@ -27,7 +27,7 @@ class Acknowledged:
 def acknowledge(
     shares: SharePartitions, member: Member, request: Any
 ) -> dict[PartitionId, Acknowledged | Reply[Acknowledged]]:
-    """Apply the acknowledgements of a request. Partitions without any have no result."""
+    """Apply a request's acknowledgements, and return a result for each partition that has any."""
     results: dict[PartitionId, Acknowledged | Reply[Acknowledged]] = {}
     for topic in request.topics:
         for partition in topic.partitions:
@@ -49,7 +49,7 @@ def _acknowledge(
 
 
 def _checked(batches: Sequence[Any], is_renewal: bool) -> list[Acknowledgement]:
-    """Ranges with one type each. Raises KafkaError: INVALID_REQUEST."""
+    """Validate acknowledgement batches and split them into ranges of one type. Raises KafkaError (INVALID_REQUEST)."""
     found: list[Acknowledgement] = []
     highest = RENEW if is_renewal else REJECT
     end = -1

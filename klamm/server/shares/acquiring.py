@@ -1,7 +1,7 @@
-"""Which of the fetched records a member gets (KIP-932), and in which portions.
+"""Decides which of the fetched records a member acquires (KIP-932), and how they are grouped into delivery batches.
 
-As in Kafka, offsets that compaction has removed before the first fetched batch are skipped. Later ones are acquired and
-counted like records; members acknowledge them as gaps.
+As in Kafka, offsets that compaction has removed before the first fetched batch are skipped. Later removed offsets are
+acquired and counted like records, and members acknowledge them as gaps.
 """
 
 from __future__ import annotations
@@ -21,33 +21,33 @@ _first = attrgetter("first")
 
 
 class FetchedBatch(NamedTuple):
-    """A record batch of the log, with its place in what was read."""
+    """A record batch from the log: its offset range, and its byte range in the data that was read."""
 
     first: int
     last: int
     start: int
     end: int
     is_aborted: bool = False
-    """Part of an aborted transaction, for a group that reads committed records only."""
+    """Whether it belongs to an aborted transaction. This is set only for read_committed groups."""
 
 
 class Limits(NamedTuple):
-    """What a member gets at most, and for how long."""
+    """The limits on what a member acquires in one fetch, and the deadline of its locks."""
 
     max_records: int
-    """The last record batch may exceed it, unless `is_strict`."""
+    """The record limit. Unless `is_strict`, the last record batch may exceed it."""
     batch_size: int
-    """The number of records from which on a new portion begins."""
+    """The number of records after which a new delivery batch begins."""
     is_strict: bool
-    """KIP-1206."""
+    """Whether `max_records` is a hard limit (KIP-1206)."""
     max_locks: int
-    """No new records are acquired while so many are being delivered."""
+    """No new records are acquired while this many are in flight."""
     delivery_limit: int
     deadline_ms: float
 
 
 class Acquired(NamedTuple):
-    """Records that a member has now, with the number of their deliveries."""
+    """An offset range that a member has acquired, with its delivery count."""
 
     first: int
     last: int
@@ -55,7 +55,7 @@ class Acquired(NamedTuple):
 
 
 def last_needed(delivery: Delivery, first_offset: int, limits: Limits) -> int:
-    """The offset up to which `acquire` needs batches, if the first one begins at `first_offset`."""
+    """Return the last offset that `acquire` needs to have read, if the first batch begins at `first_offset`."""
     room = _room(delivery, limits)
     for span in delivery.available(first_offset):
         room -= span.last - max(span.first, first_offset) + 1
@@ -67,11 +67,11 @@ def last_needed(delivery: Delivery, first_offset: int, limits: Limits) -> int:
 
 
 def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], limits: Limits) -> list[Acquired]:
-    """Give available records, then new ones, to a member. `fetched` was read from the next offset of `delivery`."""
+    """Acquire records for a member, redeliveries first. `fetched` must have been read from `delivery.next_offset`."""
     delivery.archive_available(delivery.start_offset, fetched[0].first - 1)
     chosen = list(_choose(delivery, fetched, limits))
     for batch in fetched:
-        # Records of aborted transactions are not delivered. Their state need not be stored: the log has it.
+        # Aborted records are not delivered. Their state need not be stored, because it follows from the log.
         if batch.is_aborted and chosen:
             delivery.archive_available(batch.first, min(batch.last, chosen[-1][1]))
     found: list[Acquired] = []
@@ -88,13 +88,13 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
 
 
 def _room(delivery: Delivery, limits: Limits) -> int:
-    """The number of offsets to acquire. If no lock is free, that is for available records only."""
+    """Return how many offsets to acquire. If no lock is free, only redeliveries can use them."""
     free = limits.max_locks - delivery.window
     return min(limits.max_records, free) if free > 0 else limits.max_records
 
 
 def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits) -> Iterator[tuple[int, int]]:
-    """The first and last offsets of the spans to acquire, in order."""
+    """Yield the (first, last) offsets of the spans to acquire, in order."""
     end, has_free_locks = fetched[-1].last, delivery.window < limits.max_locks
     room = left = _room(delivery, limits)
     available = [span for span in delivery.available(fetched[0].first) if span.first <= end]
@@ -124,10 +124,10 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits)
 
 
 def _again(spans: Sequence[Span], end: int, limits: Limits, room: int) -> Iterator[tuple[int, int]]:
-    """The available records of one portion to deliver again: all up to `end`, unless the limit is strict.
+    """Yield the offset ranges to redeliver from one delivery batch: all up to `end`, unless the limit is strict.
 
-    Records that have failed often are delivered in ever smaller numbers, and alone at last: one of them may be the
-    reason.
+    Records that have failed repeatedly are redelivered in ever smaller groups and finally one by one, to isolate a
+    poison record.
     """
     taken, most, is_throttled = 0, room if limits.is_strict else end + 1, False
     for span in spans:
@@ -148,14 +148,14 @@ def _again(spans: Sequence[Span], end: int, limits: Limits, room: int) -> Iterat
 
 
 def _throttle_from(limits: Limits) -> int:
-    """The number of deliveries from which on records are throttled: half of the limit."""
+    """Return the delivery count at which redelivery is throttled, which is half the delivery limit."""
     return max(_THROTTLED_COUNT_MIN, (limits.delivery_limit + 1) // 2)
 
 
 def _add_new(delivery: Delivery, fetched: Sequence[FetchedBatch], unread: Batch, limits: Limits, room: int) -> int:
-    """Add `room` offsets from the start of `unread`, and the rest of their last record batch, as available portions.
+    """Make `room` offsets from the start of `unread` available, rounded up to the end of a record batch.
 
-    Returns the last offset to acquire. What exceeds a strict limit is left to others.
+    Returns the last offset to acquire. Offsets beyond a strict limit stay available for other members.
     """
     first = unread.first
     enough = min(first + room - 1, unread.last)

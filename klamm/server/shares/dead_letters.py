@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 REJECTED: Final = b"Offset rejected by client."
 FAILED: Final = b"Offset delivery count exceeded the threshold."
-"""Kafka's reasons, in a header of each record."""
+"""Kafka's texts for the cause of a dead letter, which is sent in a record header."""
 
 _VERSION_MIN: Final = 2
 _ENABLED: Final = "errors.deadletterqueue.group.enable"
@@ -40,18 +40,21 @@ _BATCH_BYTES_MAX: Final = 1 << 20
 _BATCH_RECORDS_MAX: Final = 250
 """Larger batches would block the event loop. A single record can be as large as the topic allows."""
 _DECOMPRESSED_BYTES_MAX: Final = 16 << 20
-"""Records of larger batches are not copied, unless the topic accepts that size. Kafka has only the topic's limit."""
+"""Records in batches that decompress to more are not copied, unless the topic accepts that size.
+
+Kafka applies only the topic's limit.
+"""
 _READ_BYTES: Final = 16384
 _REFUSED: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD})
 """Errors that may concern only some records of a batch."""
 _TIMEOUT_MS: Final = 30000
 _RETRY_MS: Final = 100.0
-"""Doubled with each attempt."""
+"""The first retry backoff. It doubles with each attempt."""
 _ATTEMPTS: Final = 8
 
 
 class DeadLetter(NamedTuple):
-    """Records of a partition with the same number of deliveries."""
+    """An offset range for the dead-letter topic, whose records have the same delivery count and cause."""
 
     group_id: str
     partition: Partition
@@ -70,18 +73,18 @@ class DeadLetters:
         self._steps = Scope(broker.runtime.steps)
 
     def are_written(self, settings: ShareGroupSettings) -> bool:
-        """Whether a group has a dead-letter topic."""
+        """Return whether a group has a dead-letter topic and the cluster's share.version supports it."""
         features = self._broker.metadata.image.features
         return bool(settings.dead_letter_topic) and features.get(SHARE_VERSION, 0) >= _VERSION_MIN
 
     def write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Reply[None]:
-        """Resolves when the topic has the records, or cannot get them: the group must go on."""
+        """Write dead letters. The reply resolves even if that fails, because the group must make progress."""
         done = self._steps.begin(self._write(letter, settings))
         assert done is not None
         return done
 
     def close(self) -> None:
-        """The broker stops."""
+        """Abort pending writes and close all channels at shutdown."""
         self._steps.close()
         for channel in self._open.values():
             channel.close()
@@ -114,7 +117,7 @@ class DeadLetters:
             )  # fmt: skip
 
     def _write_batch(self, name: str, index: int, outbox: _Outbox) -> Work[None]:
-        """Send the next records, with the current settings of the topic. Raises KafkaError."""
+        """Produce the next batch of records, using the topic's current settings. Raises KafkaError."""
         settings, image = self._broker.settings, self._broker.metadata.image
         topic, prefix = image.topics.by_name.get(name), str(settings.broker(image, _PREFIX))
         if not name.startswith(prefix):
@@ -143,7 +146,8 @@ class DeadLetters:
             channels = self._broker.share_states.channels
             self._open[leader_id] = channels.open(leader_id, "klamm-node-dead-letters", _TIMEOUT_MS)
         row = ProduceRequest.TopicProduceData
-        batch = memoryview(bytearray(build_batch(records)))  # this broker would set its offset in place
+        # writable, because a local leader sets the offsets in place.
+        batch = memoryview(bytearray(build_batch(records)))
         partitions = [row.PartitionProduceData(index=index, records=batch)]
         data = row(name=topic.name, topic_id=topic.topic_id, partition_data=partitions)
         return self._open[leader_id].send(ProduceRequest(acks=-1, timeout_ms=_TIMEOUT_MS, topic_data=[data]))
@@ -162,7 +166,7 @@ class DeadLetters:
 
 
 def _response(reply: Reply[Any]) -> Work[Any]:
-    """Wait for the response to a request. Raises KafkaError: NETWORK_EXCEPTION."""
+    """Wait for a response. Any failure is raised as KafkaError (NETWORK_EXCEPTION)."""
     try:
         return (yield reply)
     except Exception as error:
@@ -170,7 +174,7 @@ def _response(reply: Reply[Any]) -> Work[Any]:
 
 
 class _Outbox:
-    """The records of one `DeadLetter` that the topic does not have yet."""
+    """The records of one `DeadLetter` that have not been written yet."""
 
     def __init__(self, letter: DeadLetter, has_copies: bool, now_ms: int, is_lenient: bool) -> None:
         self._opened_bytes_max = _DECOMPRESSED_BYTES_MAX if is_lenient else 0
@@ -182,7 +186,7 @@ class _Outbox:
         self._ready: deque[Record] = deque()
 
     def next_batch(self, max_bytes: int) -> list[Record]:
-        """The first records, as many as fit a batch of `max_bytes`, but at least one."""
+        """Return as many of the next records as fit in a batch of `max_bytes`, but at least one."""
         self._max_bytes = max_bytes
         found: list[Record] = []
         room = min(max_bytes, _BATCH_BYTES_MAX) - HEADER_SIZE
@@ -196,13 +200,13 @@ class _Outbox:
         return found
 
     def remove(self, count: int) -> None:
-        """The topic has the first records."""
+        """Remove the first `count` records from the outbox."""
         self.left -= count
         for _ in range(min(count, len(self._ready))):
             self._ready.popleft()
 
     def refused(self, count: int, error: KafkaError) -> None:
-        """The topic has refused the first records. Try fewer of them, and one alone without its copy."""
+        """Handle a rejected batch by halving it. A single record is retried without key and value, then dropped."""
         first = self._ready[0]
         if count > 1:
             self._max_records = count // 2
@@ -212,13 +216,13 @@ class _Outbox:
             self.give_up(1, error)
 
     def give_up(self, count: int, error: KafkaError) -> None:
-        """The topic cannot get the first records."""
+        """Drop the first `count` records and count them as lost."""
         self.lost += count
         self.reason = error.message or errors.info(error.code).message
         self.remove(count)
 
     def _records(self, originals: Iterator[Record]) -> Iterator[Record]:
-        """One for each offset."""
+        """Yield one dead-letter record for each offset."""
         letter = self._letter
         headers = {
             "topic": letter.partition.topic.encode(),
@@ -239,7 +243,7 @@ class _Outbox:
             yield Record(0, self._now_ms, key, value, tags)
 
     def _originals(self) -> Iterator[Record]:
-        """The records that the log still has, and that can be read."""
+        """Yield the original records that are still in the log and readable."""
         partition_log, offset, last = self._letter.partition.log, self._letter.first, self._letter.last
         while (offset := max(offset, partition_log.log_start_offset)) <= last:
             try:
@@ -258,6 +262,6 @@ class _Outbox:
 
 
 def _size(record: Record) -> int:
-    """The bytes of a record in a batch, and a few more: lengths and offsets are counted with their largest size."""
+    """Return an upper bound on a record's size in a batch."""
     headers = sum(len(name) + len(text or b"") + 4 for name, text in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers + 20

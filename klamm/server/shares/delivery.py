@@ -1,7 +1,8 @@
-"""The records of a share partition between its start offset and the next new one: who has them, and how often.
+"""Tracks a share partition's in-flight records: their state, their owner and their delivery count.
 
-Records are kept as spans of offsets with one state, so that the cost does not depend on their number. A change takes
-effect when the share coordinator has it (`settle`); until then its records belong to their member.
+In-flight records lie between the start offset and the first offset never acquired. They are stored as spans of offsets
+with the same state, so the cost does not depend on the number of records. A state change takes effect only once the
+share coordinator has stored it (`settle`). Until then, the records still belong to their member.
 """
 
 from __future__ import annotations
@@ -21,21 +22,21 @@ ACQUIRED: Final = 1
 _FINAL: Final = frozenset({ACKNOWLEDGED, ARCHIVED})
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-"""Types of acknowledgements."""
+"""The acknowledgement types."""
 
 _first = attrgetter("first")
 _last = attrgetter("last")
 
 
 class Batch(NamedTuple):
-    """Records that were first acquired together. Limits for records that fail often refer to their number."""
+    """A delivery batch: records that were first acquired together. Redelivery throttling is based on its size."""
 
     first: int
     last: int
 
 
 UNREAD: Final = Batch(-1, -1)
-"""The batch of offsets that the stored state leaves out. They are acquired like new ones, if the log has them."""
+"""The batch of offsets that the stored state does not cover. They are acquired like new ones if the log has them."""
 
 
 class Span:
@@ -49,7 +50,7 @@ class Span:
         """The member that has acquired the records, until `deadline_ms`."""
         self.deadline_ms = 0.0
         self.target: int | None = None
-        """The state that the share coordinator is being sent."""
+        """The pending state that is being written to the share coordinator, or None."""
 
     @property
     def size(self) -> int:
@@ -65,7 +66,7 @@ class Span:
 
 
 class Acknowledgement(NamedTuple):
-    """One type for a range of offsets."""
+    """An acknowledgement of one type for an offset range."""
 
     first: int
     last: int
@@ -73,17 +74,20 @@ class Acknowledgement(NamedTuple):
 
 
 class Delivery:
-    """See the module's docstring. Callers pass the time."""
+    """The in-flight state of one share partition, as described in the module docstring. Callers pass in the time."""
 
     def __init__(self, start_offset: int, batches: Iterable[StateBatch] = ()) -> None:
-        """Continue with the state of the share coordinator. What it does not know has not been delivered."""
+        """Restore the state stored by the share coordinator. Offsets that it does not cover count as undelivered."""
         self.start_offset = self.new_offset = start_offset
-        """`new_offset`: the first one that has never been acquired."""
+        """`new_offset` is the first offset that has never been acquired."""
         self.spans: list[Span] = []
         self.delivered = 0
         """The number of records after the start offset that are acknowledged or archived."""
         self.failed_state = ARCHIVED
-        """The next state of records that are rejected or fail too often: ARCHIVING if a dead-letter topic gets them."""
+        """The state for records that are rejected or fail too often.
+
+        It is ARCHIVING if there is a dead-letter topic.
+        """
         for batch in batches:
             if batch.first_offset > self.new_offset:
                 self._append(Span(UNREAD, self.new_offset, batch.first_offset - 1))
@@ -99,7 +103,10 @@ class Delivery:
             self.delivered += span.size
 
     def add(self, batch: Batch) -> None:
-        """Add available records that are new, or part of one unread span. Offsets that they skip are not in the log."""
+        """Add a batch of available records, which are new or lie within one unread span.
+
+        Skipped offsets are not in the log.
+        """
         if batch.first < self.new_offset:
             (span,) = self._cut_out(*batch)
             span.batch = batch
@@ -110,25 +117,25 @@ class Delivery:
         self._may_have_available = True
 
     def available(self, offset: int) -> Iterator[Span]:
-        """The available spans that end at `offset` or later."""
+        """Yield the available spans that end at or after `offset`."""
         if self._may_have_available:
             later = islice(self.spans, bisect_left(self.spans, offset, key=_last), None)
             yield from (span for span in later if span.is_available)
 
     @property
     def next_offset(self) -> int:
-        """Where the next fetch reads: the first available record, or the first new one."""
+        """The offset at which the next fetch reads: the first available record, or else the first new one."""
         span = next(self.available(self.start_offset), None)
         self._may_have_available = span is not None
         return self.new_offset if span is None else span.first
 
     @property
     def window(self) -> int:
-        """The number of offsets from the start to the next new record. `share.partition.max.record.locks` limits it."""
+        """The number of in-flight offsets, which `share.partition.max.record.locks` limits."""
         return self.new_offset - self.start_offset
 
     def delivered_with(self, changed: Iterable[StateBatch]) -> int:
-        """`delivered`, if `changed` has been settled."""
+        """Return what `delivered` will be once `changed` is settled."""
         return self.delivered + sum(b.last_offset - b.first_offset + 1 for b in changed if b.delivery_state in _FINAL)
 
     # -- changes by members
@@ -136,12 +143,11 @@ class Delivery:
     def acknowledge(
         self, member: str, acknowledgements: Iterable[Acknowledgement], limit: int, renewed_until_ms: float
     ) -> list[StateBatch]:
-        """Begin a change of acquired records: all or none. Returns their new states, which `settle` gets again.
+        """Start a state change for acquired records, either all or none. Return the new states, to be passed to
+        `settle`.
 
-        `limit`: the number of deliveries after which a record is not released, but archived.
-
-        Raises KafkaError: INVALID_REQUEST beyond the records that were acquired, INVALID_RECORD_STATE if the member
-        does not have them.
+        A record released after `limit` deliveries is archived instead. Raises KafkaError with INVALID_REQUEST for
+        offsets that were never acquired, and with INVALID_RECORD_STATE if the member does not hold the records.
         """
         changed: list[StateBatch] = []
         renewed: list[Span] = []
@@ -168,18 +174,18 @@ class Delivery:
         return changed
 
     def release(self, member: str, limit: int) -> list[StateBatch]:
-        """Begin to release everything that a member has."""
+        """Start releasing all records that a member holds."""
         return self._begin_release([span for span in self.spans if span.is_held and span.member == member], limit)
 
     def expire(self, now_ms: float, limit: int) -> list[StateBatch]:
-        """Release what members had for too long, at once. The share coordinator may get it later."""
+        """Release the records whose locks have expired, without waiting for the share coordinator."""
         changed = self._begin_release([s for s in self.spans if s.is_held and s.deadline_ms <= now_ms], limit)
         self.settle(changed, is_stored=True)
         return changed
 
     @property
     def next_deadline_ms(self) -> float | None:
-        """When the next lock ends."""
+        """The time at which the next lock expires, or None."""
         return min((span.deadline_ms for span in self.spans if span.is_held), default=None)
 
     def _begin_release(self, spans: Sequence[Span], limit: int) -> list[StateBatch]:
@@ -193,7 +199,7 @@ class Delivery:
         return AVAILABLE if kind == RELEASE and span.count < limit else self.failed_state
 
     def archive(self, first: int, last: int) -> list[StateBatch]:
-        """Begin to archive records that the dead-letter topic has."""
+        """Start archiving records that have been written to the dead-letter topic."""
         return [
             _begin(span, ARCHIVED)
             for span in self.between(first, last)
@@ -202,13 +208,13 @@ class Delivery:
 
     @property
     def archiving(self) -> list[StateBatch]:
-        """The records that the dead-letter topic has to get."""
+        """The records that still have to be written to the dead-letter topic."""
         return [StateBatch(s.first, s.last, s.state, s.count) for s in self.spans if s.state == ARCHIVING]
 
     def settle(self, changed: Sequence[StateBatch], *, is_stored: bool) -> None:
-        """End a change. If it is not stored, the records are still acquired."""
+        """Complete a state change, or roll it back if it was not stored."""
         for batch in changed:
-            # The spans may have been divided since.
+            # The spans may have been split in the meantime.
             for span in self.between(batch.first_offset, batch.last_offset):
                 target, span.target = span.target, None
                 if target is not None and is_stored:
@@ -224,7 +230,7 @@ class Delivery:
             self.delivered += span.size
 
     def archive_available(self, first: int, last: int) -> None:
-        """Do not deliver these records (again)."""
+        """Archive the available records in an offset range, so that they are not delivered."""
         for span in self._cut_out(max(first, self.start_offset), last):
             if span.is_available:
                 self._set(span, ARCHIVED)
@@ -233,7 +239,7 @@ class Delivery:
     # -- the start offset
 
     def skip_to(self, offset: int) -> None:
-        """The log has lost all records below `offset`."""
+        """Advance the start offset, because the log no longer has records below `offset`."""
         if offset <= self.start_offset:
             return
         self._cut_out(self.start_offset, offset - 1)
@@ -242,7 +248,7 @@ class Delivery:
         self._advance()
 
     def _advance(self) -> None:
-        """Everything at the start that is delivered needs no state."""
+        """Advance the start offset past the leading spans that are acknowledged or archived."""
         count = next((i for i, span in enumerate(self.spans) if span.state not in _FINAL), len(self.spans))
         if count:
             self._drop(count)
@@ -255,7 +261,7 @@ class Delivery:
     # -- spans
 
     def between(self, first: int, last: int) -> list[Span]:
-        """The spans that begin and end between `first` and `last`."""
+        """Return the spans that lie entirely within `first` to `last`."""
         low = bisect_left(self.spans, first, key=_first)
         high = low
         while high < len(self.spans) and self.spans[high].last <= last:
@@ -263,14 +269,16 @@ class Delivery:
         return self.spans[low:high]
 
     def _cut_out(self, first: int, last: int) -> list[Span]:
-        """The spans from `first` to `last`. Those at the borders are divided."""
+        """Return the spans that cover `first` to `last`, splitting those that cross either boundary."""
         if first > last:
             return []
         low = self.divide(first)
         return self.spans[low : self.divide(last + 1)]
 
     def divide(self, offset: int) -> int:
-        """The index of the first span from `offset` on. One that contains it is divided."""
+        """Split the span that contains `offset` at that offset, and return the index of the first span from
+        there on.
+        """
         index = bisect_left(self.spans, offset, key=_last)
         if index == len(self.spans) or self.spans[index].first >= offset:
             return index
@@ -283,13 +291,13 @@ class Delivery:
 
 
 def _not_acquired(span: Span) -> str:
-    """Kafka keeps one state for a whole batch until its records differ."""
+    """Return Kafka's error message, which depends on whether the whole batch still has one state."""
     if (span.first, span.last) == span.batch:
         return "The batch cannot be acknowledged. The batch is not in the acquired state."
     return "The offset cannot be acknowledged. The offset is not acquired."
 
 
 def _begin(span: Span, target: int) -> StateBatch:
-    """Begin a change of a whole span."""
+    """Mark a whole span as changing to `target`, and return the state to store."""
     span.target = target
     return StateBatch(span.first, span.last, target, span.count)

@@ -1,4 +1,4 @@
-"""The end offsets of partitions, from their leaders on any broker."""
+"""Looks up the end offsets of partitions by asking their leaders."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NO_REPLICA: Final = -1
 Topic = ListOffsetsRequest.ListOffsetsTopic
 Result = ListOffsetsResponse.ListOffsetsTopicResponse.ListOffsetsPartitionResponse
 Partitions: TypeAlias = dict[tuple[str, int], Result]
-"""By topic and partition."""
+"""ListOffsets results by (topic, partition)."""
 
 
 def end_offsets(
@@ -30,7 +30,7 @@ def end_offsets(
     partitions: Iterable[tuple[str, int]],
     request_timeout_ms: float,
 ) -> Work[Partitions]:
-    """Those that consumers see: high watermarks. A partition without a leader has an error."""
+    """Return the high watermarks of the partitions. A partition without a leader gets an error."""
     by_leader: dict[int, list[tuple[str, int]]] = {}
     topics = image().topics.by_name
     for name, index in partitions:

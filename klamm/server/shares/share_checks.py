@@ -1,4 +1,4 @@
-"""What ShareFetch and ShareAcknowledge requests have in common: whose they are, and where the current leaders are."""
+"""Shared code of ShareFetch and ShareAcknowledge: validates the member, and reports current leaders."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _WRONG_BROKER: Final = frozenset({errors.NOT_LEADER_OR_FOLLOWER, errors.FENCED_L
 
 
 def checked_member(broker: Broker, request: Any) -> Member:
-    """The member that sends a request. Raises KafkaError."""
+    """Validate and return the member that sent a request. Raises KafkaError."""
     if not broker.metadata.image.features.get(SHARE_VERSION, 0):
         raise KafkaError(errors.UNSUPPORTED_VERSION, "share groups need share.version 1 or higher")
     if request.group_id is None:
@@ -39,9 +39,9 @@ def name_leaders(
     codes: Callable[[Row], Iterable[int]],
     endpoint: Callable[..., Any],
 ) -> list[Any]:
-    """Put the current leaders into the results of partitions that this broker does not lead. Returns their addresses.
+    """Fill in the current leader for partitions that this broker does not lead, and return those leaders' addresses.
 
-    `rows`: each result with its topic id.
+    `rows` pairs each result with its topic id.
     """
     nodes: dict[int, Any] = {}
     for topic_id, row in rows:

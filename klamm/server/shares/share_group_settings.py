@@ -23,17 +23,17 @@ class ShareGroupSettings(NamedTuple):
     delivery_count_limit: int
     partition_max_record_locks: int
     isolation_level: int
-    """0: all records, 1: those of committed transactions."""
+    """0 for read_uncommitted, 1 for read_committed."""
     is_renewal_enabled: bool
     auto_offset_reset: str
     dead_letter_topic: str
-    """Gets records that are rejected or fail too often; empty for none."""
+    """The topic for records that are rejected or fail too often, or "" for none."""
     copies_dead_letters: bool
-    """Whether that topic gets their keys and values."""
+    """Whether dead letters include the original keys and values."""
 
 
 class SettingsByGroup:
-    """They are kept until a dynamic setting changes: every fetch needs them."""
+    """A cache of share group settings, which every fetch needs. It is cleared when any dynamic config changes."""
 
     def __init__(self, values: Callable[[MetadataImage, str], Mapping[str, Any]]) -> None:
         self._values = values
@@ -62,7 +62,7 @@ class SettingsByGroup:
 
 
 def reset_duration_ms(auto_offset_reset: str) -> int | None:
-    """How far a new group goes back with `by_duration:` and a java.time.Duration; None without one."""
+    """Return the duration in a `by_duration:` offset reset setting, or None for `earliest` and `latest`."""
     kind, _, text = auto_offset_reset.partition(":")
     if kind != "by_duration":
         return None

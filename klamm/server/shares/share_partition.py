@@ -38,9 +38,9 @@ _LEADER_CODES: Final = {
     errors.NETWORK_EXCEPTION: errors.COORDINATOR_NOT_AVAILABLE,
     errors.INVALID_REQUEST: errors.UNKNOWN_SERVER_ERROR,
 }
-"""Errors of the share coordinator, as members get them."""
+"""Maps share coordinator errors to the errors that members get."""
 _ROUNDS_MAX: Final = 8
-"""A fetch that finds only aborted records so many times returns without any. The next one continues."""
+"""A fetch returns empty after this many reads that find only aborted records. The next fetch continues from there."""
 
 
 class ShareStates(Protocol):
@@ -50,7 +50,7 @@ class ShareStates(Protocol):
 
 
 class ShareDependencies(NamedTuple):
-    """What the share partitions of one broker share."""
+    """The dependencies that all share partitions of a broker have in common."""
 
     kafka_clock: Clock
     states: ShareStates
@@ -58,7 +58,7 @@ class ShareDependencies(NamedTuple):
 
 
 class Portion(NamedTuple):
-    """How much a fetch takes of one partition."""
+    """The limits on how much a fetch takes from one partition."""
 
     max_records: int
     batch_size: int
@@ -76,7 +76,10 @@ class Fetched(NamedTuple):
 
 
 class SharePartition:
-    """Its methods may be called once `is_loaded`. `failure` is set if the state cannot be loaded or stored any more."""
+    """One share group's view of one partition, like Kafka's SharePartition.
+
+    Call its methods only once `is_loaded` is true. `failure` is set when the state cannot be loaded or stored any more.
+    """
 
     def __init__(
         self, group_id: str, partition: Partition, ports: ShareDependencies, settings: Callable[[], ShareGroupSettings]
@@ -94,7 +97,7 @@ class SharePartition:
         self._load()
 
     def _settings(self) -> ShareGroupSettings:
-        """The current settings of the group."""
+        """Return the group's current settings, and apply its dead-letter setting to the delivery state."""
         settings = self._group_settings()
         if self._delivery is not None:
             self._delivery.failed_state = ARCHIVING if self._dead_letters.are_written(settings) else ARCHIVED
@@ -123,11 +126,11 @@ class SharePartition:
             start_offset,
             [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in row.state_batches],
         )
-        self._bury(self._delivery.archiving)  # what an earlier leader has not finished
+        self._bury(self._delivery.archiving)  # finish dead letters that an earlier leader started
         self._wake()
 
     def _first_offset(self) -> int:
-        """Where a new group begins: `share.auto.offset.reset`. Raises KafkaError."""
+        """Return the start offset for a new group, according to `share.auto.offset.reset`. Raises KafkaError."""
         reset, partition_log = self._settings().auto_offset_reset, self.partition.log
         duration_ms = reset_duration_ms(reset)
         if duration_ms is None:
@@ -143,7 +146,7 @@ class SharePartition:
         self.close(KafkaError(_LEADER_CODES.get(error.code, error.code), error.message))
 
     def close(self, reason: KafkaError) -> None:
-        """Deliver nothing more. Another object, or another broker, continues."""
+        """Stop delivering records. A new `SharePartition` on this or another broker takes over."""
         self.failure = reason
         if self._timer is not None:
             self._timer.cancel()
@@ -152,7 +155,7 @@ class SharePartition:
     # -- fetching
 
     def _next_offsets(self, settings: ShareGroupSettings) -> range:
-        """The offsets from the next one to acquire to the end that the group sees."""
+        """Return the offset range from the next offset to acquire up to the end that the group may read."""
         assert self._delivery is not None
         delivery = self._delivery
         delivery.skip_to(self.partition.log.log_start_offset)
@@ -162,7 +165,7 @@ class SharePartition:
         return range(offset, self.partition.visible_end(settings.isolation_level))
 
     def readable_bytes(self, *, is_counted: bool) -> float:
-        """The size of the log from the next record to acquire; 1 for any, unless `is_counted`. Raises KafkaError."""
+        """Return the bytes available to acquire. Without `is_counted`, return just 1 or 0. Raises KafkaError."""
         offsets = self._next_offsets(self._settings())
         if offsets and is_counted:
             return readable_bytes(self.partition.log, offsets)
@@ -215,7 +218,10 @@ class SharePartition:
     # -- acknowledging
 
     def acknowledge(self, member: str, acknowledgements: Sequence[Acknowledgement]) -> Reply[int]:
-        """Resolves with an error code, once the new state is stored. Raises KafkaError if nothing is changed."""
+        """Apply acknowledgements. The reply resolves with an error code once the new state is stored.
+
+        Raises KafkaError if they are invalid, in which case nothing changes.
+        """
         assert self._delivery is not None
         settings = self._settings()
         if not settings.is_renewal_enabled and any(one.type == RENEW for one in acknowledgements):
@@ -225,7 +231,7 @@ class SharePartition:
         return self._store(changed, [one for one in acknowledgements if one.type == REJECT])
 
     def release(self, member: str) -> Reply[int]:
-        """Give everything that a member has to others."""
+        """Release all records that a member holds, so that other members can acquire them."""
         assert self._delivery is not None
         return self._store(self._delivery.release(member, self._settings().delivery_count_limit))
 
@@ -270,7 +276,7 @@ class SharePartition:
         return self._states.send(WriteShareGroupStateRequest(group_id=self.key.group_id, topics=topics))
 
     def _bury(self, changed: Iterable[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> None:
-        """Archive records once the dead-letter topic has them."""
+        """Write the ARCHIVING records in `changed` to the dead-letter topic, and then archive them."""
         for batch in changed:
             if batch.delivery_state == ARCHIVING:
                 first, last, _, count = batch
@@ -279,14 +285,14 @@ class SharePartition:
                 self._dead_letters.write(letter, self._settings()).then(partial(self._archive, first, last))
 
     def _archive(self, first: int, last: int, _: object) -> None:
-        # Also if the group has no members any more: the next one would write the records again.
+        # Do this even if the group has no members left, or the next member would cause duplicate dead letters.
         assert self._delivery is not None
         self._store(self._delivery.archive(first, last))
 
     # -- locks
 
     def age_locks(self, by_ms: int) -> None:
-        """Make all locks end earlier, and release those that are over."""
+        """Make all locks expire `by_ms` earlier, and release those that have now expired."""
         if self._delivery is not None and self.failure is None:
             for span in self._delivery.spans:
                 span.deadline_ms -= by_ms
@@ -295,7 +301,7 @@ class SharePartition:
             self._expire()
 
     def _expire_later(self) -> None:
-        """Set the timer for the next lock that ends."""
+        """Set the timer for the next lock expiry."""
         assert self._delivery is not None
         if self._timer is None and self.failure is None:
             deadline_ms = self._delivery.next_deadline_ms
@@ -308,7 +314,8 @@ class SharePartition:
         self._timer = None
         released = self._delivery.expire(self._clock.monotonic_ms(), self._settings().delivery_count_limit)
         if released:
-            # Others may have the records at once: if the state is not stored, a new leader delivers them once more.
+            # Other members may acquire the records right away. If this write fails, a new leader merely redelivers
+            # them.
             self._write(released, self._delivery.delivered)
             self._bury(released)
             self._wake()
@@ -316,7 +323,7 @@ class SharePartition:
 
 
 def _row_of(response: Any) -> Any:
-    """The only partition of a response. Raises KafkaError if it has an error."""
+    """Return the result for the response's only partition. Raises KafkaError if it has an error."""
     if isinstance(response, Exception):
         raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE, str(response))
     row = response.results[0].partitions[0]

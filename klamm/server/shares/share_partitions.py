@@ -25,7 +25,10 @@ R = TypeVar("R")
 
 
 class SharePartitions:
-    """Partitions are added when a member fetches them, and removed when this broker no longer leads them."""
+    """Manages a broker's share partitions, like Kafka's SharePartitionManager.
+
+    A partition is added when a member fetches it, and removed when this broker stops leading it.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -39,11 +42,11 @@ class SharePartitions:
         return list(self._by_key.values())
 
     def settings(self, group_id: str) -> ShareGroupSettings:
-        """The current settings of a group."""
+        """Return the current settings of a group."""
         return self._settings.of(self._broker.replicas.image or EMPTY, group_id)
 
     def fetched(self, key: SharePartitionKey) -> SharePartition:
-        """A share partition that members have fetched. Raises KafkaError."""
+        """Return a share partition that an earlier fetch has loaded. Raises KafkaError."""
         topic = self._broker.metadata.image.topics.by_id.get(key.topic_id)
         if topic is None or key.partition not in topic.partitions:
             raise Unexplained(errors.UNKNOWN_TOPIC_OR_PARTITION if topic else errors.UNKNOWN_TOPIC_ID)
@@ -54,8 +57,10 @@ class SharePartitions:
         return found
 
     def get(self, key: SharePartitionKey) -> SharePartition:
-        """A share partition, which may still have to be loaded. Raises KafkaError if this broker does not lead it, and
-        the reason for the last failure, once: the next request tries again.
+        """Return a share partition, creating it if needed. It may not be loaded yet.
+
+        Raises KafkaError if this broker does not lead the partition. If the share partition has failed, this raises
+        that error once, and the next request starts afresh.
         """
         partition = self._broker.replicas.by_id(key.topic_id, key.partition)
         found = self._by_key.get(key)
@@ -74,7 +79,7 @@ class SharePartitions:
         return found
 
     def release(self, session: ShareSession) -> Reply[None]:
-        """A session has ended: others can have the records of its member."""
+        """Release the records of a session that has ended, so that other members can acquire them."""
         released: list[int | Reply[int]] = []
         for topic_id, index in session.partitions:
             found = self._by_key.get(SharePartitionKey(session.member.group_id, topic_id, index))
@@ -91,13 +96,13 @@ class SharePartitions:
     def _released(self, session: ShareSession, done: Reply[None]) -> None:
         group_id = session.member.group_id
         if not self.sessions.has_members(group_id):
-            # An administrator can change its offsets now: the next member reads them again.
+            # An administrator may change the group's offsets now, so the next member must reload the state.
             for found in [found for found in self._by_key.values() if found.key.group_id == group_id]:
                 self._remove(found)
         done.resolve(None)
 
     def release_after(self, response: R | Reply[R], session: ShareSession) -> Reply[R]:
-        """The last response of a session, once others can have its records."""
+        """Delay a session's last response until its records have been released."""
         released: Reply[R] = Reply()
 
         def release(result: R | Exception) -> None:
@@ -112,14 +117,14 @@ class SharePartitions:
     # Events
 
     def disconnected(self, listener_name: str, connection_id: int) -> None:
-        """A client's connection is closed, or at least its sending half."""
+        """End the sessions of a connection that is closed or half-closed."""
         for session in self.sessions.disconnected(ConnectionKey(listener_name, connection_id)):
             self.release(session)
             if session.wake is not None:
                 session.wake()
 
     def on_resigned(self, partition: Partition) -> None:
-        """This broker leads a partition no longer."""
+        """Drop the share partitions of a partition that this broker no longer leads."""
         for found in [found for found in self._by_key.values() if found.partition is partition]:
             self._remove(found)
 
@@ -131,7 +136,7 @@ class SharePartitions:
                 self._remove(found)
 
     def close(self) -> None:
-        """The broker stops."""
+        """Close all share partitions at shutdown."""
         self._dead_letters.close()
         for found in list(self._by_key.values()):
             self._remove(found)

@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 
 _READ_BYTES_MIN: Final = 4096
 _GROWTH_MAX: Final = 16
-"""A read is at most so many times as large as all before it: the size of the next records is only a guess."""
+"""A read is at most this many times the size of all earlier reads, because record sizes are only estimated."""
 
 _first = attrgetter("first")
 
 
 class ShareRecords:
-    """Whole batches from the one with `offset`: at most `max_bytes`, unless `min_one` allows a larger first one.
+    """Lazily reads whole batches in `offsets`, up to `max_bytes`. With `min_one`, the first batch may be larger.
 
-    A member may accept megabytes and get a few records, so batches are only read when `read_to` needs them.
+    A member may accept megabytes but acquire only a few records, so batches are read only when `read_to` needs them.
     """
 
     def __init__(
@@ -36,27 +36,27 @@ class ShareRecords:
         self.batches: list[FetchedBatch] = []
         self._log, self._max_bytes, self._min_one = log, max_bytes, min_one
         self._offset, self._end_offset, self._position = offsets.start, _segment_end(log, offsets), 0
-        """The next batch, the end of those that may be read, and the size of `batches`."""
+        """The next batch's offset, the offset at which to stop, and the size of `batches` in bytes."""
         self._pieces: list[bytes | bytearray | memoryview] = []
         self._unparsed: Iterator[Batch] = iter(())
         self._aborted = _Aborted(log, offsets.start) if marks_aborted else None
 
     def read_to(self, offset: int) -> None:
-        """Add batches up to the first one that has `offset` or follows it, if there are so many. Raises KafkaError."""
+        """Read batches until one reaches `offset`, or until there are no more. Raises KafkaError."""
         while self._offset <= offset and (batch := next(self._unparsed, None) or self._read_more(offset)):
             start, is_aborted = self._position, self._aborted is not None and self._aborted.has(batch)
             self._offset, self._position = batch.next_offset, start + len(batch.view)
             self.batches.append(FetchedBatch(batch.base_offset, self._offset - 1, start, self._position, is_aborted))
 
     def holding(self, acquired: Sequence[Acquired]) -> memoryview:
-        """The batches from the first to the last acquired offset. One in a gap counts to the batch before it."""
+        """Return the batches that cover the acquired offsets. An offset in a gap belongs to the batch before it."""
         low = bisect_right(self.batches, acquired[0].first, key=_first) - 1
         high = bisect_right(self.batches, acquired[-1].last, key=_first) - 1
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
         return memoryview(data)[self.batches[low].start : self.batches[high].end]
 
     def _read_more(self, last_offset: int) -> Batch | None:
-        """Read enough for `last_offset`, if the records are as large as those so far. Returns the first batch."""
+        """Read about enough to reach `last_offset`, judging by the record sizes so far. Return the first new batch."""
         if self._offset >= self._end_offset:
             return None
         size, room = _READ_BYTES_MIN, self._max_bytes - self._position
@@ -72,24 +72,27 @@ class ShareRecords:
 
 
 def _segment_end(log: PartitionLog, offsets: range) -> int:
-    """Where the offsets end in the segment that has their first batch. Like Fetch, a share fetch reads one segment."""
+    """Return the end of `offsets` within their first segment. Like Fetch, a share fetch reads only one segment."""
     found = log.reader.position_of(offsets.start) if offsets else None
     following = None if found is None else log.segments.after(found[0])
     return offsets.stop if following is None else min(offsets.stop, following.base_offset)
 
 
 class _Aborted:
-    """The aborted transactions from an offset on. Each is looked at once, when the batches have reached it."""
+    """The aborted transactions from an offset on. Each is loaded once, when the batches reach it."""
 
     def __init__(self, log: PartitionLog, offset: int) -> None:
         self._later = _aborted_from(log, offset)
         self._known: defaultdict[int, deque[AbortedTxn]] = defaultdict(deque)
-        """By producer id, in order."""
+        """The loaded transactions by producer id, in offset order."""
         self._known_below = 0
         """No transaction in `_later` begins below this offset."""
 
     def has(self, batch: Batch) -> bool:
-        """Whether the next batch belongs to one of them. Its marker does not: members skip that themselves."""
+        """Return whether the next batch is aborted.
+
+        Control batches do not count, because members skip those themselves.
+        """
         if not batch.is_transactional or batch.is_control:
             return False
         offset = batch.base_offset
@@ -103,7 +106,7 @@ class _Aborted:
 
 
 def _aborted_from(log: PartitionLog, offset: int) -> Iterator[AbortedTxn]:
-    """The transactions whose abort markers are at `offset` or later, in their order."""
+    """Yield the transactions whose abort markers are at or after `offset`, in marker order."""
     segment: LogSegment | None = log.segments.floor(offset)
     while segment is not None:
         yield from segment.txn_index.since(offset)
@@ -111,7 +114,7 @@ def _aborted_from(log: PartitionLog, offset: int) -> Iterator[AbortedTxn]:
 
 
 def readable_bytes(log: PartitionLog, offsets: range) -> float:
-    """The size of the batches with these offsets. As in Kafka, more than one segment is enough for every fetch."""
+    """Return the size of the batches in `offsets`. As in Kafka, a range that spans segments satisfies any fetch."""
     start = log.reader.position_of(offsets.start)
     if start is None:
         return 0

@@ -1,6 +1,6 @@
-"""Share sessions (KIP-932): the partitions that a member fetches, so that requests only name changes.
+"""Share sessions (KIP-932) remember the partitions that a member fetches, so that requests carry only changes.
 
-Unlike those of Fetch they belong to a member of a group, and end with its connection.
+Unlike fetch sessions, they belong to a group member and end with its connection.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ class Member(NamedTuple):
 
 
 class ConnectionKey(NamedTuple):
-    """A connection of this broker."""
+    """Identifies a connection on this broker."""
 
     listener_name: str
     id: int
 
 
 class ShareSession:
-    """`epoch` is that of the next request."""
+    """A member's share session. `epoch` is the epoch expected in the next request."""
 
     __slots__ = ("connection", "epoch", "is_open", "member", "partitions", "wake")
 
@@ -43,17 +43,17 @@ class ShareSession:
         self.member, self.connection = member, connection
         self.epoch = 1
         self.is_open = True
-        """Otherwise nothing may be acquired: no one would release it."""
+        """False once closed. A closed session must not acquire records, because nothing would release them."""
         self.wake: Callable[[], None] | None = None
-        """Lets a waiting fetch look again."""
+        """Wakes the session's waiting fetch, if there is one."""
         self.partitions: dict[PartitionId, bool] = {}
-        """Whether the next response has to contain a partition even if nothing of it is acquired.
+        """The session's partitions in the order in which fetches read them.
 
-        Fetches read them in this order.
+        The value says whether the next response must include the partition even if no records are acquired.
         """
 
     def served(self, key: PartitionId) -> None:
-        """The member has got records of a partition: all others come first now."""
+        """Move a partition that has just returned records to the end, so that the others are read first."""
         if key in self.partitions:
             self.partitions[key] = self.partitions.pop(key)
 
@@ -76,7 +76,7 @@ class ShareSessions:
         self._by_connection: dict[ConnectionKey, dict[Member, None]] = {}
 
     def open(self, member: Member, connection: ConnectionKey) -> ShareSession:
-        """Replace the session of a member. Raises KafkaError: SHARE_SESSION_LIMIT_REACHED."""
+        """Open a session for a member, replacing any earlier one. Raises KafkaError (SHARE_SESSION_LIMIT_REACHED)."""
         if member in self._sessions:
             self._remove(self._sessions[member])
         elif len(self._sessions) >= self._sessions_max:
@@ -86,9 +86,9 @@ class ShareSessions:
         return session
 
     def continued(self, member: Member, epoch: int) -> ShareSession:
-        """The session for a request with `epoch`; `ENDS` removes it.
+        """Return the session for a request with `epoch`, and advance its epoch. The epoch `ENDS` closes it.
 
-        Raises KafkaError: SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH.
+        Raises KafkaError with SHARE_SESSION_NOT_FOUND or INVALID_SHARE_SESSION_EPOCH.
         """
         session = self._sessions.get(member)
         if session is None:
@@ -102,16 +102,16 @@ class ShareSessions:
         return session
 
     def partitions(self, member: Member) -> Collection[PartitionId]:
-        """Those of a member's session; none if it has no session."""
+        """Return the partitions of a member's session, or nothing if it has no session."""
         session = self._sessions.get(member)
         return () if session is None else session.partitions
 
     def has_members(self, group_id: str) -> bool:
-        """Whether a group has a session on this broker."""
+        """Return whether a group has a session on this broker."""
         return any(member.group_id == group_id for member in self._sessions)
 
     def disconnected(self, connection: ConnectionKey) -> list[ShareSession]:
-        """A connection is closed. Returns the sessions that end with it."""
+        """Close and return the sessions of a connection that has closed."""
         sessions = [self._sessions[member] for member in self._by_connection.get(connection, ())]
         for session in sessions:
             self._remove(session)

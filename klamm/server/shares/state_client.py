@@ -1,7 +1,7 @@
-"""Requests for the state of share partitions, to the brokers that coordinate them: what Kafka calls a persister.
+"""A client for the share coordinators, which store the state of share partitions. Kafka calls this a persister.
 
-A request names any partitions of one group. It is split by coordinator, and repeated for the partitions whose
-coordinator is not available.
+A request can name any partitions of one group. It is split by coordinator, and retried for partitions whose coordinator
+is unavailable.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ _RETRIED: Final = frozenset(
     }
 )
 RETRY_MS: Final = 20.0
-"""Doubled with each attempt."""
+"""The first retry backoff. It doubles with each attempt."""
 ATTEMPTS: Final = 11
-"""About 20 seconds in all; Kafka gives up after 31."""
+"""The attempts take about 20 seconds in total. Kafka gives up after 31 seconds."""
 ATTEMPTS_PER_CREATION: Final = 5
-"""A failed creation of the topic is logged, and likely to fail again."""
+"""Topic creation is retried only this often, because each failure is logged and likely to recur."""
 
 Rows: TypeAlias = Mapping[SharePartitionKey, Any]
-"""The struct of each partition, of a request or a response."""
+"""The request or response struct of each partition."""
 
 
 class ShareStateClient:
-    """`image` returns the current metadata, `create_topic` requests the creation of `__share_group_state`."""
+    """Sends share state requests. `image` returns the metadata, and `create_topic` creates `__share_group_state`."""
 
     def __init__(
         self,
@@ -67,16 +67,16 @@ class ShareStateClient:
         return self.channels.clock
 
     def send(self, request: Any, is_needed: Callable[[SharePartitionKey], bool] = lambda _: True) -> Reply[Any]:
-        """`request` is one of the APIs 83 to 87. Resolves with its response; every partition has a row.
+        """Send a share state request (API keys 83 to 87). The response has a result for every partition.
 
-        It is not repeated for partitions that are not needed any more.
+        Partitions for which `is_needed` returns false are not retried.
         """
         call = _Call(request, is_needed)
         self._attempt(call)
         return call.reply
 
     def close(self) -> None:
-        """The broker stops: requests without a response get none."""
+        """Close all channels at shutdown. Pending requests never get a response."""
         self._is_closed = True
         for channel in self._open.values():
             channel.close()
@@ -89,7 +89,7 @@ class ShareStateClient:
             by_broker.setdefault(self._coordinator(key), []).append(key)
         if SHARE_STATE_TOPIC not in self._image().topics.by_name and not call.attempts % ATTEMPTS_PER_CREATION:
             self._create_topic()
-        # Replaced by the results of the coordinators that respond.
+        # This is the default, which the results from responding coordinators replace.
         call.fail(call.missing, errors.COORDINATOR_NOT_AVAILABLE)
         sent: list[Reply[None] | None] = [
             self._ask(call, broker_id, keys) for broker_id, keys in by_broker.items() if broker_id >= 0
@@ -101,7 +101,7 @@ class ShareStateClient:
             self._attempted(call)
 
     def _coordinator(self, key: SharePartitionKey) -> int:
-        """The broker that coordinates a share partition, -1 if there is none."""
+        """Return the id of the broker that coordinates a share partition, or -1 if there is none."""
         topic = self._image().topics.by_name.get(SHARE_STATE_TOPIC)
         if topic is None:
             return -1
@@ -109,7 +109,7 @@ class ShareStateClient:
         return -1 if leader_id < 0 or self.channels.endpoint(leader_id) is None else leader_id
 
     def _ask(self, call: _Call, broker_id: int, keys: list[SharePartitionKey]) -> Reply[None]:
-        """Ask one coordinator. Resolves when the results are in `call`."""
+        """Send part of a request to one coordinator. The reply resolves when the results are in `call`."""
         if broker_id not in self._open:
             self._open[broker_id] = self.channels.open(broker_id, _CLIENT_ID, self._request_timeout_ms)
         asked: Reply[None] = Reply()
@@ -150,7 +150,7 @@ class _Call:
 
     @property
     def missing(self) -> list[SharePartitionKey]:
-        """The partitions without a final result, as far as they are needed."""
+        """The partitions that still need a final result."""
         found = self._results
         return [
             key
@@ -159,7 +159,7 @@ class _Call:
         ]
 
     def part(self, keys: Iterable[SharePartitionKey]) -> Message:
-        """The request for some of the partitions."""
+        """Return a request for a subset of the partitions."""
         topic_class = type(self._request.topics[0])
         topics = [
             topic_class(topic_id=topic_id, partitions=rows)
@@ -174,7 +174,7 @@ class _Call:
                 self._results[SharePartitionKey(self._request.group_id, topic.topic_id, row.partition)] = row
 
     def fail(self, keys: Iterable[SharePartitionKey], code: int) -> None:
-        """A coordinator does not respond."""
+        """Set an error as the result of these partitions."""
         row_class = _struct_of(self._result_class, "partitions")
         for key in keys:
             self._results[key] = row_class(
@@ -186,7 +186,7 @@ class _Call:
         return _struct_of(self._response, "results")
 
     def response(self) -> Any:
-        """What the coordinators have responded, as one response."""
+        """Merge the coordinators' results into one response."""
         results = [
             self._result_class(topic_id=topic_id, partitions=rows)
             for topic_id, rows in _by_topic({key: self._results[key] for key in self._rows}).items()
@@ -195,7 +195,7 @@ class _Call:
 
 
 def _struct_of(cls: Any, name: str) -> Any:
-    """The class of the elements in an array."""
+    """Return the element class of the array field `name`."""
     return next(field.struct for field in cls.__schema__.fields if field.name == name)
 
 

@@ -1,4 +1,4 @@
-"""The five requests for the state of share partitions have one shape: a group, topics, partitions."""
+"""Shared code for the five share state APIs, whose requests all have a group, topics and partitions."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ Result = TypeVar("Result")
 def for_each_partition(
     request: Any, ask: Callable[[SharePartitionKey, Any], Row | Reply[Row]], result: Callable[..., Result]
 ) -> list[Result] | Reply[list[Result]]:
-    """The result of each topic, with the rows that `ask` returns for its partitions.
+    """Call `ask` for each partition in the request, and return the results grouped by topic.
 
-    As in Kafka, a request without a group has no results, and a partition that is named twice has one.
+    As in Kafka, a request without a group id gets no results, and a partition listed twice gets one.
     """
     rows: dict[tuple[bytes, int], Row | Reply[Row]] = {}
     if request.group_id:
@@ -37,5 +37,5 @@ def for_each_partition(
 
 
 def error_fields(outcome: Refusal | None) -> dict[str, Any]:
-    """The fields of a partition's error."""
+    """Return the error code and message as keyword arguments for a partition's result."""
     return {} if outcome is None else {"error_code": outcome.code, "error_message": outcome.message}

@@ -22,12 +22,15 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 Results = Mapping[PartitionId, Fetched | KafkaError]
-"""Partitions without records have none."""
+"""The fetched records or error by partition. Partitions with neither are left out."""
 
 
 class WaitingShareFetch:
-    """Calls `done(results)` once: when there are `min_bytes` or an error, after `max_wait_ms`, or if the
-    session or `poll` ends."""
+    """A ShareFetch request in progress.
+
+    It calls `done(results)` once: when `min_bytes` are available, on an error, after `max_wait_ms`, or when the session
+    or `poll` ends.
+    """
 
     def __init__(
         self,
@@ -47,10 +50,10 @@ class WaitingShareFetch:
         self._portion = Portion(request.max_records, request.batch_size, is_strict, max_bytes, min_one=True)
         self._watched: dict[SharePartition, None] = {}
         self._failed: dict[PartitionId, KafkaError] = {}
-        """They are not tried again, however long the fetch waits for others."""
+        """The partitions that have failed. They are not retried during this fetch."""
         self._timer: Timer | None = None
         self._is_busy = False
-        """Also true at the end: later events do not count."""
+        """Suppresses wakeups during an attempt, and for good once the fetch is done."""
         is_followed = poll is not None and poll.is_followed
         if not self._attempt(is_last=request.max_wait_ms <= 0 or not self._keys or is_followed):
             self._timer = clock.call_later(request.max_wait_ms, self._end)
@@ -66,7 +69,7 @@ class WaitingShareFetch:
         self._attempt(is_last=True)
 
     def _attempt(self, *, is_last: bool) -> bool:
-        """Acquire records if the partitions have enough. Returns whether the fetch is done."""
+        """Acquire records if enough are available. Return whether the fetch is done."""
         if not self._session.is_open:
             self._finish({})
             return True
@@ -77,7 +80,8 @@ class WaitingShareFetch:
         is_done = is_last or size >= self._min_bytes or (bool(self._failed) and not is_loading)
         if is_done:
             fetched = self._acquire(readable)
-            # After aborted records and gaps the fetch waits for others. If there are some, the next one gets them.
+            # If there were only aborted records and gaps, keep waiting. But if more is readable already, respond and
+            # let the next fetch get it.
             is_done = is_last or bool(fetched or self._failed) or bool(self._readable(math.inf)[0])
         self._is_busy = False
         if is_done:
@@ -85,7 +89,7 @@ class WaitingShareFetch:
         return is_done
 
     def _readable(self, min_bytes: float) -> tuple[dict[PartitionId, SharePartition], float]:
-        """The partitions with something to acquire, and their bytes, which are counted up to `min_bytes`."""
+        """Return the partitions that have records to acquire, and their total bytes, counted only up to `min_bytes`."""
         readable: dict[PartitionId, SharePartition] = {}
         total = 0.0
         for key in self._keys:
@@ -125,7 +129,7 @@ class WaitingShareFetch:
         return found
 
     def _fail(self, key: PartitionId, error: Exception) -> None:
-        """The other partitions are still read."""
+        """Record a partition's error. The other partitions are still read."""
         if not isinstance(error, KafkaError):
             log.error("share group %s cannot read partition %d", self._member.group_id, key[1], exc_info=error)
             error = KafkaError(errors.UNKNOWN_SERVER_ERROR)

@@ -1,7 +1,7 @@
-"""The variables of Bitnami's image for certificates and users, with its defaults.
+"""Translates the certificate and user variables of Bitnami's Kafka image into settings, with the image's defaults.
 
-They fill in what the settings leave open. So a node that has its own key store and login modules gets neither
-Bitnami's demand for certificates nor its published password.
+The variables only fill in what the settings leave unset. For example, a node with its own key store and login modules
+neither needs Bitnami's certificate files nor gets its well-known default password.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from klamm.server.config.values import ConfigError
 
 CONFIG_DIR: Final = "/opt/bitnami/kafka/config"
 MOUNTED_DIR: Final = "/bitnami/kafka/config"
-"""The image copies its files to the other one."""
+"""Where users mount files. Bitnami's image copies them to `CONFIG_DIR`."""
 
 _DEFAULT: Final = "default of Bitnami's image"
 _DEFAULT_PASSWORD: Final = "bitnami"
@@ -46,9 +46,9 @@ _TRUSTED: Final = ("ssl.truststore.location", "ssl.truststore.certificates")
 
 
 def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings:
-    """What the variables of all images for stores and users add to the settings `given`.
+    """Return the settings that the key store and user variables of any supported image add to `given`.
 
-    Reads the files that they name. Raises ConfigError.
+    Reads the files that the variables name. Raises ConfigError.
     """
     image = ImageSettings(environ, given)
     add_stores(image)
@@ -58,7 +58,7 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
 
 
 def _add_bitnami(image: ImageSettings) -> None:
-    """Raises ConfigError, without passwords."""
+    """Add the settings from Bitnami's variables. Raises ConfigError, whose message never contains a password."""
     protocols = set(image.listeners.values())
     if image.variable("ALLOW_PLAINTEXT_LISTENER").lower() in ("no", "false", "0") and not protocols & PROTECTED:
         raise ConfigError("ALLOW_PLAINTEXT_LISTENER", None, "yes, as no listener has TLS or SASL")
@@ -82,12 +82,12 @@ def _mounted_dir(image: ImageSettings) -> str:
 
 
 def _find(image: ImageSettings, name: str) -> str | None:
-    """The path of a file in one of the image's two directories for settings."""
+    """Return the path of a file in the image's mounted or built-in config directory, or None if it is in neither."""
     return next(filter(os.path.isfile, (f"{_mounted_dir(image)}/{name}", f"{CONFIG_DIR}/{name}")), None)
 
 
 def _value(image: ImageSettings, variable: str) -> str:
-    """The value of a variable, which may have an older name."""
+    """Return the value of a variable. Its deprecated name takes precedence."""
     return image.variable(_OLD_NAMES.get(variable, variable)) or image.variable(variable)
 
 
@@ -102,7 +102,7 @@ def _add_stores(image: ImageSettings) -> None:
     key_store, trust_store = _find(image, key_name), image.variable(_TRUST_STORE) or _find(image, trust_name)
     needs_key = any(image.listeners[name].endswith("SSL") for name in image.opened) and not image.has(*_KEY_STORE)
     if needs_key or (key_store and trust_store):
-        # With a mounted file, the image adds no settings.
+        # Bitnami's image does not add this default if a server.properties is mounted.
         if not image.variable(_CLIENT_AUTH) and not os.path.isfile(f"{_mounted_dir(image)}/server.properties"):
             image.add_default(_DEFAULT, CLIENT_AUTH, "required")
         if not any(name in image.texts for name in _KEY_STORE):
@@ -118,7 +118,7 @@ def _add_stores(image: ImageSettings) -> None:
         image.add_default(_TYPE, "ssl.keystore.type", kind)
         image.add_default(_TYPE, "ssl.truststore.type", kind)
     if password := image.variable(_STORE_PASSWORD):
-        # Stores in PEM have no password.
+        # PEM stores have no password.
         for part in ("key", "keystore", "truststore") if kind == "JKS" else ("key",):
             image.add_default(_STORE_PASSWORD, f"ssl.{part}.password", password)
 
@@ -141,7 +141,10 @@ def _required(image: ImageSettings, name: str) -> str:
 
 
 def _add_client_auth(image: ImageSettings, variable: str, name: str) -> None:
-    """Of a variable and a setting that differ, the stricter one applies: releases of the image differ in this."""
+    """Set client authentication from a variable. If the setting is there too, the stricter level wins.
+
+    Releases of the image disagree on which of the two takes precedence.
+    """
     level, given = image.variable(variable).lower(), image.texts.get(name, "none").strip().lower()
     if not level:
         return
@@ -184,7 +187,10 @@ def _add_logins(image: ImageSettings) -> None:
 
 
 def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_users: bool, uses_file: bool) -> None:
-    """The login modules and SCRAM users of a listener. `kind`: a key of `_NODE_LOGINS`, None if it is for clients."""
+    """Add a listener's login modules and SCRAM users.
+
+    `kind` is a key of `_NODE_LOGINS`, or None for a client listener.
+    """
     prefix = f"listener.name.{listener.lower()}."
     own = image.texts.get(_NODE_LOGINS[kind][1], "").strip() if kind else ""
     if (
@@ -199,7 +205,7 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
             continue
         name = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
         is_open = name not in image.texts and not uses_file
-        # A dedicated controller can be the one that writes the first records, so it has the users of clients, too.
+        # A dedicated controller may write the bootstrap records, so it needs the clients' SCRAM users too.
         is_for_clients = kind != "CONTROLLER" or mechanism in SCRAM
         users = _client_users(image) if is_for_clients and (is_open or has_users) else {}
         login: dict[str, str] = {}
@@ -217,7 +223,7 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
 
 
 def _client_users(image: ImageSettings) -> dict[str, str]:
-    """User -> password."""
+    """Return the clients' passwords by user name."""
     users = re.findall(r"[^,;\s]+", _value(image, _USERS) or "user")
     passwords = re.findall(r"[^,;\s]+", _password(image, _PASSWORDS))
     if len(users) != len(passwords) or not users:
@@ -227,9 +233,9 @@ def _client_users(image: ImageSettings) -> dict[str, str]:
 
 
 def _node_login(image: ImageSettings, kind: str) -> dict[str, str]:
-    """The options with which a node connects to others."""
+    """Return the username and password with which this node connects to other nodes."""
     user, variable = image.variable(f"KAFKA_{kind}_USER") or _NODE_LOGINS[kind][0], f"KAFKA_{kind}_PASSWORD"
-    # The published password must not replace one that the same user has as a client.
+    # The image's default password must not replace the password that the same user has as a client.
     known = _client_users(image) if _value(image, _PASSWORDS) and not image.variable(variable) else {}
     return {"username": user, "password": known.get(user) or _password(image, variable)}
 
@@ -253,7 +259,10 @@ def _login_module(mechanism: str, options: dict[str, str]) -> str:
 
 
 def client_settings(image: ImageSettings) -> dict[str, str]:
-    """Those of the image's producer.properties and consumer.properties, after `add_bitnami`. Raises ConfigError."""
+    """Return the settings for the image's producer.properties and consumer.properties. Raises ConfigError.
+
+    `image` is the result of `image_settings`.
+    """
     stores = ("ssl.keystore.", "ssl.truststore.", "ssl.key.password")
     settings = {name: text for name, text in image.texts.items() if name.startswith(stores)}
     listener = _value(image, "KAFKA_CLIENT_LISTENER_NAME").upper() or "CLIENT"

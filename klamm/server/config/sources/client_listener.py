@@ -1,6 +1,6 @@
-"""Applies `--host` and `--port` to the first listener for clients.
+"""Applies `--host` and `--port` to the first client listener.
 
-Works on the text of settings. Advertised addresses change as well if they were those of the listener.
+The functions edit the unparsed settings. The advertised address is changed too if it matched the listener's.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ class _Entry(NamedTuple):
 
 
 def with_address(settings: Mapping[str, str], host: str | None, port: int | None) -> dict[str, str]:
-    """`listeners`, and `advertised.listeners` if it is set, with a new address for the first client listener.
+    """Return `listeners`, and `advertised.listeners` if set, with a new address for the first client listener.
 
-    An advertised host or port that differs from the listener's does not change: it belongs to a proxy or port mapping.
+    An advertised host or port that differs from the listener's is kept, because it belongs to a proxy or port mapping.
     """
     entries = _entries(settings.get(LISTENERS, ""))
     controllers = {name.strip().upper() for name in settings.get(CONTROLLER_NAMES, "").split(",")}
@@ -47,25 +47,25 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
 
 
 def _is_obsolete(advertised: str, old: str, new: str) -> bool:
-    """Whether an advertised host no longer reaches the listener, as far as the settings show."""
+    """Return whether the advertised host no longer reaches a listener that has moved from host `old` to `new`."""
     return new not in ANY_HOST and (advertised == old or (advertised in LOOPBACK and new not in LOOPBACK))
 
 
 def advertised_host(advertised: str, bound: str = "") -> str:
-    """The host to register for a listener: the first one that clients can connect to, else localhost."""
+    """Return the host to register for a listener: `advertised`, or `bound`, or localhost if both are wildcards."""
     return next((host for host in (advertised, bound) if host not in ANY_HOST), LOCALHOST)
 
 
 def listeners_for(advertised: str) -> str:
-    """`listeners` for a configuration with only `advertised.listeners`: the same ports on all interfaces.
+    """Derive `listeners` from `advertised.listeners`, with the same ports on all interfaces.
 
-    The start scripts of the Kafka images do the same.
+    The startup scripts of the Kafka images do the same.
     """
     return ",".join(str(entry._replace(host="0.0.0.0")) for entry in _entries(advertised) if entry is not None)
 
 
 def _entries(text: str) -> list[_Entry | None]:
-    """Split entries into their parts. Invalid ones are None; the later check of all settings refuses them."""
+    """Split a listener list into entries. Invalid entries become None, and are rejected by later validation."""
     entries: list[_Entry | None] = []
     for part in text.split(",") if text.strip() else ():
         name, scheme, address = part.strip().partition("://")

@@ -1,9 +1,11 @@
-"""Settings from environment variables, with the rules of the Kafka container images.
+"""Reads settings from environment variables, following the rules of the Kafka container images.
 
-`KAFKA_NUM_PARTITIONS` sets `num.partitions`: without the prefix and in lower case, `_` becomes a dot, `__` an
-underscore and `___` a dash. The images write a properties file, so escapes in values are resolved. The prefix of
-Bitnami's image is `KAFKA_CFG_`. Most empty variables are ignored: compose files and CI jobs often define them.
-KAFKA_LOG4J_ROOT_LOGLEVEL sets the level of the log. Of KAFKA_OPTS, the option for the JAAS file counts.
+For example, `KAFKA_NUM_PARTITIONS` sets `num.partitions`. The prefix is dropped and the rest is lower-cased; `_`
+becomes a dot, `__` an underscore and `___` a dash. Bitnami's image uses the prefix `KAFKA_CFG_`. Escapes in values are
+resolved, because the images write the values to a properties file. Most empty variables are ignored, because compose
+files and CI jobs often define them.
+
+KAFKA_LOG4J_ROOT_LOGLEVEL sets the log level, and KAFKA_OPTS can name the JAAS file.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
 CREATE_TOPICS: Final = "KAFKA_CREATE_TOPICS"
 
-# Variables of the start scripts of the images and of Kafka, not settings of the broker.
+# Variables that the startup scripts of Kafka and its images read. They are not broker settings.
 IMAGE_ONLY: Final = frozenset(
     {
         CREATE_TOPICS,
@@ -44,7 +46,7 @@ IMAGE_ONLY: Final = frozenset(
     }
 )
 
-# Variable of the images of Apache and Confluent -> the setting that gets the path or the content of its file.
+# Variables of the Apache and Confluent images that name a file, and the setting that gets its path or content.
 STORE_VARIABLES: Final = {
     "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
     "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
@@ -58,9 +60,9 @@ _BITNAMI: Final = (
     r"KAFKA_(CLIENT_(USERS|PASSWORDS|LISTENER|LISTENER_NAME|SASL_MECHANISM)|(INTER_BROKER|CONTROLLER|BROKER)_"
     r"(USER|PASSWORD)|CERTIFICATE_PASSWORD|MOUNTED_CONF_DIR|TLS_(TYPE|TRUSTSTORE_FILE|(.+_)?CLIENT_AUTH))"
 )
-# Bitnami's image also reads these from the file that NAME_FILE names.
+# Bitnami's image can also read each of these variables from a file, whose path is in NAME_FILE.
 _FROM_FILES: Final = rf"({_BITNAMI}|KAFKA_(OPTS|(KRAFT_)?CLUSTER_ID|CFG_SASL_ENABLED_MECHANISMS))_FILE"
-# For these settings, the empty text means something else than the default.
+# For these settings, an empty string means something other than the default.
 _EMPTY_IS_A_VALUE: Final = frozenset(
     {"ssl.endpoint.identification.algorithm", "ssl.cipher.suites", "super.users", "log.cleanup.policy"}
 )
@@ -77,7 +79,7 @@ _LOG_LEVELS: Final = {
     "FATAL": "error",
     "OFF": "error",
 }
-"""Level of log4j -> the nearest one of klamm."""
+"""Maps each log4j level to the nearest klamm log level."""
 
 
 JAAS_FILE: Final = "java.security.auth.login.config"
@@ -93,8 +95,8 @@ class Variable(NamedTuple):
 
 
 def setting_name(variable: str) -> str:
-    """The name of the setting, e.g. listener.name.sasl_ssl.x for KAFKA_LISTENER_NAME_SASL__SSL_X."""
-    # The replacements of the image's KafkaDockerWrapper, in its order.
+    """Return the setting that a variable sets, e.g. listener.name.sasl_ssl.x for KAFKA_LISTENER_NAME_SASL__SSL_X."""
+    # These are the replacements that the image's KafkaDockerWrapper makes, in the same order.
     lowered = variable.removeprefix(BITNAMI_PREFIX).removeprefix(PREFIX).lower()
     name = lowered.replace("_", ".").replace("...", "-").replace("..", "_")
     if variable.startswith(BITNAMI_PREFIX):
@@ -106,9 +108,9 @@ def setting_name(variable: str) -> str:
 
 
 def settings_from(environ: Mapping[str, str]) -> list[Variable]:
-    """The settings in `environ`, ordered by variable, without those of start scripts and most empty ones.
+    """Return the settings in `environ`, sorted by variable. Script variables and most empty ones are skipped.
 
-    `KAFKA_X` has precedence over `KAFKA_CFG_X`. Raises ConfigError for an invalid escape in a value.
+    `KAFKA_X` takes precedence over `KAFKA_CFG_X`. Raises ConfigError for an invalid escape in a value.
     """
     names = [name for name in environ if name.startswith(PREFIX) and _is_setting(name, environ[name])]
     names.sort(key=lambda name: (not name.startswith(BITNAMI_PREFIX), name))
@@ -139,20 +141,20 @@ def _value(variable: str, text: str) -> str:
 
 
 def is_for_bitnami(environ: Mapping[str, str]) -> bool:
-    """Whether a variable is set that only Bitnami's image has."""
+    """Return whether any variable specific to Bitnami's image is set."""
     names = (name for name in environ if name.startswith(PREFIX) and environ[name].strip())
     return any(name.startswith(BITNAMI_PREFIX) or re.fullmatch(_BITNAMI, name) for name in names)
 
 
 def has_image_variables(environ: Mapping[str, str]) -> bool:
-    """Whether the images' variables for stores or users are set, which `bitnami.image_settings` turns into settings."""
+    """Return whether any key store or user variables are set, which `bitnami.image_settings` turns into settings."""
     return is_for_bitnami(environ) or not STORE_VARIABLES.keys().isdisjoint(environ)
 
 
 def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
-    """`environ` with NAME in place of each of Bitnami's variables NAME_FILE. Raises ConfigError.
+    """Return `environ` with each of Bitnami's NAME_FILE variables replaced by NAME, set to the file's content.
 
-    The image goes on without a file that it cannot read, and so with its published password. klamm does not.
+    Raises ConfigError for an unreadable file. Bitnami's image ignores such a file, and then uses its default password.
     """
     result = dict(environ)
     for name, path in environ.items():
@@ -165,7 +167,7 @@ def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def file_content(variable: str, path: str) -> str:
-    """The text of the file that a variable names, without its last line end. Raises ConfigError."""
+    """Return the content of the file that a variable names, without trailing newlines. Raises ConfigError."""
     from klamm.log.disk.disk import RealDisk
 
     try:
@@ -175,12 +177,12 @@ def file_content(variable: str, path: str) -> str:
 
 
 def cluster_id_from(environ: Mapping[str, str]) -> str | None:
-    """The cluster id for formatting, as in the images. None if it is not set."""
+    """Return the cluster id to format the storage with, or None if it is not set."""
     return environ.get("CLUSTER_ID") or environ.get("KAFKA_KRAFT_CLUSTER_ID") or None
 
 
 def log_level_from(environ: Mapping[str, str]) -> str | None:
-    """The log level, as `--log-level` has it. None if it is not set. Raises ConfigError for an unknown level."""
+    """Return the log level as a `--log-level` value, or None if it is not set. Raises ConfigError if it is unknown."""
     text = environ.get(LOG_LEVEL, "").strip()
     if not text:
         return None

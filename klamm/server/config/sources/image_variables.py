@@ -1,7 +1,7 @@
-"""Variables that the start scripts of the Kafka images turn into settings for TLS and SASL.
+"""Translates the TLS and SASL variables of the Kafka images into settings, as their startup scripts do.
 
-The images of Apache and Confluent take the names of files in /etc/kafka/secrets; `sources/bitnami.py` has the variables
-of the third. A node without such variables does not import this module.
+The Apache and Confluent images take the names of files in /etc/kafka/secrets. Bitnami's variables are handled in
+`bitnami.py`. A node without such variables does not import this module.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ CLIENT_AUTH_LEVELS: Final = ("none", "requested", "required")
 
 
 class ImageSettings:
-    """What the variables add to the settings of a node. `given`: those from all other sources, as texts."""
+    """Collects the settings that image variables add. `given` holds the unparsed settings from all other sources."""
 
     def __init__(self, environ: Mapping[str, str], given: Mapping[str, str]) -> None:
         self._environ = environ
         self.texts = dict(given)
-        """The given settings with the added ones."""
+        """The given settings plus those added so far."""
         self.added: list[Variable] = []
         self.warnings: list[str] = []
         self.scram_users: dict[tuple[str, str], str] = {}
-        """(mechanism, user) -> password, for a new cluster."""
+        """The SCRAM passwords for a new cluster, by (mechanism, user)."""
         pairs = (pair.upper().rpartition(":") for pair in self.entries(PROTOCOL_MAP))
         mapped = {name.strip(): protocol.strip() for name, _, protocol in pairs}
         self.opened = [
@@ -38,24 +38,24 @@ class ImageSettings:
         """The names of the node's own listeners."""
         names = [*self.opened, *map(str.upper, self.entries(CONTROLLER_NAMES))]
         self.listeners = {name: mapped.get(name, name) for name in names}
-        """Name -> security protocol, for the listeners that the node opens or connects to."""
+        """The security protocol of each listener that the node opens or connects to."""
         self.known_listeners = mapped | self.listeners
-        """With those of other nodes."""
+        """`listeners`, plus the listeners that appear only in the protocol map."""
         self.has_tls = any(protocol.endswith("SSL") for protocol in self.listeners.values())
 
     def variable(self, name: str) -> str:
-        """Its value; empty if it is not set."""
+        """Return the value of an environment variable, or "" if it is not set."""
         return self._environ.get(name, "").strip()
 
     def variables(self) -> list[str]:
-        """The names of those with a value."""
+        """Return the names of all non-empty environment variables."""
         return sorted(filter(self.variable, self._environ))
 
     def entries(self, name: str) -> tuple[str, ...]:
         return split_list(self.texts.get(name, ""))
 
     def has(self, *names: str) -> bool:
-        """Whether one of the settings is set, for the node or for a listener."""
+        """Return whether any of these settings is set, with or without a listener prefix."""
         return any(name.endswith(names) for name in self.texts)
 
     def add(self, variable: str, name: str, text: str) -> None:
@@ -67,17 +67,18 @@ class ImageSettings:
             self.add(variable, name, text)
 
     def ignore(self, variable: str, reason: str) -> None:
-        """Warn if the variable is set."""
+        """Warn that a variable has no effect, if it is set."""
         if self.variable(variable):
             self.warnings.append(f"{variable} has no effect: {reason}")
 
 
 def add_stores(image: ImageSettings) -> None:
-    """The stores and their passwords, from files in /etc/kafka/secrets. Raises ConfigError for a missing file.
+    """Add the key store, trust store and their passwords from /etc/kafka/secrets. Raises ConfigError for a missing
+    file.
 
-    The images only read these variables if the name of an advertised listener ends with SSL, and those of the trust
-    store only if clients are asked for certificates. In other cases, a setting such as ssl.keystore.location has
-    precedence.
+    The images read these variables only if an advertised listener's name ends in SSL, and read the trust store
+    variables only if clients are asked for certificates. In other cases an explicit setting, such as
+    ssl.keystore.location, wins.
     """
     is_read = "SSL://" in image.texts.get(ADVERTISED, "")
     asking = {name for name, text in image.texts.items() if name.endswith(CLIENT_AUTH) and "req" in text.lower()}
@@ -104,6 +105,6 @@ def add_stores(image: ImageSettings) -> None:
 def _password(variable: str, file: str) -> str:
     path = f"{SECRETS}/{file}"
     if not os.path.exists(path):
-        # Without the name: people put the password itself into the variable.
+        # Do not show the file name, because people put the password itself into this variable by mistake.
         raise ConfigError(variable, None, f"the name of a file in {SECRETS} with the password; it has no such file")
     return file_content(variable, path)

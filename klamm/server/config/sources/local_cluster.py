@@ -1,6 +1,7 @@
-"""The settings of a cluster on one machine: the roles and addresses of its nodes, and how they find each other.
+"""Generates the settings for a cluster on one machine: the nodes' roles, addresses and quorum.
 
-Brokers have the ids 1, 2, ...; without separate controllers they have both roles. The caller chooses the ports.
+Brokers have the ids 1, 2, ... They are also the controllers, unless there are dedicated ones. The caller chooses the
+ports.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 CONTROLLER_ID_FIRST: Final = 101
-"""Separate controllers have the ids 101, 102, ..."""
+"""Dedicated controllers have the ids 101, 102, ..."""
 CLIENTS: Final = "PLAINTEXT"
 REPLICAS_MAX: Final = 3
 IN_SYNC_MAX: Final = 2
@@ -30,18 +31,21 @@ RESERVED: Final = (
 
 
 BROKER_OVERRIDES: Final = {AUTO_JOIN: "false"}
-"""Overrides for brokers of settings that are meant for all nodes, but are only valid on controllers."""
+"""Overrides for broker-only nodes. The user may give these settings for all nodes, but only controllers accept them."""
 
 
 class LocalNode(NamedTuple):
-    """`port`: the listener for clients; `controller_port`: the one for other nodes. 0 if there is none."""
+    """A node of a local cluster.
+
+    `port` is for clients and `controller_port` for other nodes; 0 means no such listener.
+    """
 
     node_id: int
     host: str
     port: int
     controller_port: int
     controller_host: str = DEFAULT_HOST
-    """Only reachable from this machine: the controller listener usually has no authentication."""
+    """Loopback by default, because the controller listener usually has no authentication."""
 
     @property
     def roles(self) -> tuple[str, ...]:
@@ -49,22 +53,22 @@ class LocalNode(NamedTuple):
 
     @property
     def address(self) -> str:
-        """The address for clients; of a separate controller, that for other nodes."""
+        """The address for clients, or the quorum address if this is a dedicated controller."""
         return address_text(advertised_host(self.host), self.port) if self.port else self.quorum_address
 
     @property
     def overrides(self) -> Mapping[str, str]:
-        """Settings of this node with precedence over those for all nodes."""
+        """This node's settings that override those given for all nodes."""
         return {} if self.controller_port else BROKER_OVERRIDES
 
     @property
     def quorum_address(self) -> str:
-        """The address of a controller for other nodes."""
+        """The address at which other nodes reach this controller."""
         return f"{self.controller_host}:{self.controller_port}"
 
 
 def node_ids(brokers: int, controllers: int = 0) -> list[tuple[int, bool, bool]]:
-    """(id, is broker, is controller) of each node. Raises ConfigError for invalid numbers."""
+    """Return (id, is_broker, is_controller) for each node. Raises ConfigError for invalid counts."""
     if brokers < 1:
         raise ConfigError("--brokers", str(brokers), "at least one broker")
     if brokers >= CONTROLLER_ID_FIRST:
@@ -76,7 +80,7 @@ def node_ids(brokers: int, controllers: int = 0) -> list[tuple[int, bool, bool]]
 
 
 def refuse_reserved(given: Mapping[str, str]) -> None:
-    """Raises ConfigError if `given` has a setting that klamm chooses."""
+    """Raise ConfigError if `given` contains a setting that klamm chooses for each node."""
     for name in RESERVED:
         if name in given:
             raise ConfigError(name, given[name], "no value, as klamm chooses it for each node of the cluster")
@@ -85,11 +89,11 @@ def refuse_reserved(given: Mapping[str, str]) -> None:
 def settings_of(
     node: LocalNode, nodes: Sequence[LocalNode], given: Mapping[str, str], *, static_voters: bool = False
 ) -> dict[str, str]:
-    """The server.properties of `node`: the user's settings for all nodes (`given`), and those of the cluster.
+    """Return the server.properties of `node`, from the user's settings for all nodes (`given`) and the cluster layout.
 
-    Unless `given` sets other numbers, internal topics and new topics have a replica on each broker, but at most three.
-    With `static_voters` the settings list the voters. Otherwise the voters are in the metadata (KIP-853), and the
-    settings only have the addresses of the controllers.
+    By default, internal and new topics get one replica per broker, up to three. With `static_voters`, the settings list
+    the voters. Without it, the voters are stored in the metadata (KIP-853), and the settings list only the controllers'
+    addresses.
     """
     brokers = sum(1 for other in nodes if other.port)
     replicas, in_sync = str(min(REPLICAS_MAX, brokers)), str(min(IN_SYNC_MAX, brokers))

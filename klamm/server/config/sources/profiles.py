@@ -1,8 +1,8 @@
-"""Profiles: settings that klamm applies before those of the user.
+"""Profiles are sets of defaults that klamm applies before the user's settings.
 
-Users can override each of them, and DescribeConfigs shows them like settings from a file. `kafka` is empty, so Kafka's
-defaults apply. Both profiles have Kafka's partition counts for internal topics: Kafka nodes that join later assume
-them.
+Users can override each setting, and DescribeConfigs reports them as if they came from a file. The `kafka` profile is
+empty, so Kafka's defaults apply. Both profiles keep Kafka's partition counts for internal topics, because Kafka nodes
+that join later assume them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PROFILES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     {
         KAFKA: {},
         TEST: {
-            # For a single broker: with Kafka's defaults, 3 replicas and 2 in sync, internal topics need more brokers.
+            # Kafka's defaults for internal topics (3 replicas, 2 in sync) do not work with a single broker.
             "offsets.topic.replication.factor": "1",
             "transaction.state.log.replication.factor": "1",
             "transaction.state.log.min.isr": "1",
@@ -41,11 +41,11 @@ DEFAULT_PORT: Final = 9092
 
 
 def single_node(given: Mapping[str, str]) -> dict[str, str]:
-    """Settings for a single-node cluster that `given` lacks; none if it has process.roles.
+    """Return the settings that `given` lacks to form a single-node cluster, or nothing if it sets process.roles.
 
-    Kafka requires process.roles. Without it klamm starts a combined broker and controller, with the controller listener
-    on a free port of the loopback interface. If `listeners` or the protocol map are given without this listener, the
-    result has them with the listener appended. Beside a protected listener, `NodeListeners` does not open it.
+    Kafka requires process.roles. Without it, klamm starts a combined broker and controller, whose controller listener
+    gets a free loopback port. That listener is appended to `listeners` and the protocol map if they lack it. If another
+    listener uses TLS or SASL, `NodeListeners` does not open the added one.
     """
     if "process.roles" in given:
         return {}

@@ -19,7 +19,7 @@ _ESCAPED: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 class Property(NamedTuple):
-    """`line`: the first line of the property, from 1."""
+    """A property. `line` is the number of its first line, counted from 1."""
 
     name: str
     value: str
@@ -27,7 +27,7 @@ class Property(NamedTuple):
 
 
 class PropertiesError(ValueError):
-    """An escape \\u without four hexadecimal digits, which Java refuses as well."""
+    r"""Raised for a \u escape without four hexadecimal digits, which Java rejects too."""
 
     def __init__(self, line: int, reason: str) -> None:
         self.line = line
@@ -35,9 +35,9 @@ class PropertiesError(ValueError):
 
 
 def decode(data: bytes) -> str:
-    """Decode a file by its byte-order mark, else as UTF-8, else as Latin-1, which Java always uses.
+    """Decode a file according to its byte-order mark, or as UTF-8, falling back to Latin-1, which Java always uses.
 
-    Trying UTF-8 first is safe: the result only differs for files that Java would garble.
+    Trying UTF-8 first is safe: the result differs only for files that Java would garble.
     """
     try:
         return decode_text(data)
@@ -46,7 +46,7 @@ def decode(data: bytes) -> str:
 
 
 def parse_properties(text: str) -> list[Property]:
-    """The properties in the order of the file, with duplicates, of which the last one applies."""
+    """Return the properties in file order. Duplicates are kept; the last one is meant to win."""
     properties = []
     for number, line in _logical_lines(text):
         match = _SEPARATOR.match(line)
@@ -64,19 +64,19 @@ def unescape_value(text: str) -> str:
 
 
 def escape_value(value: str) -> str:
-    """The inverse of `unescape_value`."""
+    """Escape a value for a properties file. This is the inverse of `unescape_value`."""
     escaped = value.replace("\\", "\\\\").replace("\n", "\\n").replace("\r", "\\r").replace("\t", "\\t")
     return f"\\{escaped}" if escaped.startswith((" ", "\f")) else escaped
 
 
 def escape_for_java(value: str) -> str:
-    """The same in ASCII, as Java reads the file as Latin-1."""
+    """Escape a value like `escape_value`, but to pure ASCII, because Java reads the file as Latin-1."""
     units = escape_value(value).encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
     return "".join(chr(int(unit, 16)) if unit < "0080" else f"\\u{unit}" for unit in units)
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """(line number, text) with continuation lines joined, without blank lines and comments."""
+    """Yield (line number, text) with continuation lines joined. Blank lines and comments are skipped."""
     logical = ""
     start = 0
     continued = False

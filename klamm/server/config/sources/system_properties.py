@@ -1,4 +1,4 @@
-"""Java's system properties: the options `-Dname=value` in KAFKA_OPTS. JAAS files refer to them as `${name}`."""
+"""Reads Java system properties, the `-Dname=value` options in KAFKA_OPTS. JAAS files refer to them as `${name}`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _NOT_APPLIED: Final = (
 
 
 def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
-    """Those of a JVM that Kafka's scripts start. They split the variable at white space, also inside quotes."""
+    """Return the system properties that a JVM started by Kafka's scripts would have.
+
+    The scripts split KAFKA_OPTS at whitespace, even inside quotes.
+    """
     options = (word[2:].partition("=") for word in environ.get("KAFKA_OPTS", "").split() if word.startswith("-D"))
     home = environ.get("HOME", environ.get("USERPROFILE"))
     own = {"/": os.sep, "file.separator": os.sep, "user.home": home, "user.dir": environ.get("PWD")}
@@ -28,6 +31,6 @@ def expand(text: str, properties: Mapping[str, str]) -> str:
 
 
 def not_applied(properties: Mapping[str, str]) -> str | None:
-    """The warning for properties of Java's TLS and Kerberos."""
+    """Return a warning if any properties configure Java's TLS or Kerberos, which klamm does not use."""
     names = sorted(name for name in properties if name.startswith(_NOT_APPLIED))
     return f"{', '.join(names)} (KAFKA_OPTS): no effect, as klamm uses OpenSSL and MIT Kerberos" if names else None

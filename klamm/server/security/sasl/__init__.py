@@ -1,4 +1,5 @@
-"""Clients and nodes authenticate with SASL.
+"""SASL authentication of clients and nodes.
 
-Begin with `server.py`, the exchange on a connection; `mechanisms.py` creates the mechanisms from the settings.
+Begin with `server.py`, which runs the exchange on a connection. `mechanisms.py` creates the mechanisms from the
+settings.
 """

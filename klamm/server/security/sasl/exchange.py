@@ -10,7 +10,7 @@ from klamm.tuples import NamedTuple
 
 
 class AuthenticationError(Exception):
-    """A client is not authenticated. `message` is sent to it; None for the text that says nothing about the reason."""
+    """Authentication has failed. `message` is sent to the client; with None, it gets a generic message instead."""
 
     def __init__(self, reason: str, message: str | None = None) -> None:
         super().__init__(reason)
@@ -18,25 +18,25 @@ class AuthenticationError(Exception):
 
 
 class Identity(NamedTuple):
-    """Who a client is: a principal such as `User:alice`."""
+    """An authenticated client's identity, with a principal such as `User:alice`."""
 
     principal: str
     expires_ms: int | None = None
-    """The end of the credentials, in milliseconds since 1970."""
+    """When the credentials expire, as a Unix time in milliseconds."""
     is_token: bool = False
     """Whether a delegation token was used."""
 
 
 class Exchange(Protocol):
-    """One authentication of one client."""
+    """The server side of one client's SASL exchange."""
 
     identity: Identity | None
-    """None until the authentication is complete."""
+    """The client's identity, or None until authentication is complete."""
 
     def respond(self, data: bytes) -> bytes | Reply[bytes]:
-        """The response to the client's next message. Raises AuthenticationError."""
+        """Return the response to the client's next message. Raises AuthenticationError."""
         ...
 
 
 Mechanism = Callable[[], Exchange]
-"""Begins an authentication."""
+"""A factory that starts a new exchange."""

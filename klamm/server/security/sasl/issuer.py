@@ -1,4 +1,4 @@
-"""Reads from the addresses of a token issuer: its key set, or a token."""
+"""Fetches a key set (JWKS) or a token from an OAuth token issuer."""
 
 from __future__ import annotations
 
@@ -19,12 +19,13 @@ _ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
 
 
 class Issuer:
-    """One URL: `https:`, `http:` or `file:`."""
+    """One URL of a token issuer, with the scheme `https:`, `http:` or `file:`."""
 
     def __init__(self, setting: str, url: str, options: Mapping[str, str], properties: Mapping[str, str]) -> None:
-        """`options`: those of the login module, whose `ssl.*` apply to HTTPS. `properties`: Java's system properties.
+        """Validate the URL, and raise ConfigError for `setting` if it is not allowed.
 
-        Raises ConfigError for `setting`.
+        `options` are the login module's options, of which the `ssl.*` ones apply to HTTPS. `properties` are the Java
+        system properties.
         """
         self.url, self._tls = url, None
         scheme = url.partition(":")[0].lower()
@@ -37,12 +38,12 @@ class Issuer:
             from klamm.server.security.tls.context import client_context
             from klamm.server.security.tls.stores import settings_of_client
 
-            # Java's HTTPS client checks the name of the host, whatever the options say.
+            # Java's HTTPS client always verifies the host name, whatever the options say.
             options = {**options, "ssl.endpoint.identification.algorithm": "https"}
             self._tls = client_context(settings_of_client(options, properties))
 
     def read(self, form: bytes | None = None, headers: Mapping[str, str] | None = None) -> str:
-        """The file, or the response to a GET, or to a POST of `form`. It blocks. Raises ValueError."""
+        """Read the file, or GET the URL, or POST `form` to it, and return the content. Blocks. Raises ValueError."""
         try:
             if self.is_file:
                 return decode_leniently(RealDisk().read(of_file_url(self.url)))

@@ -1,9 +1,9 @@
-"""Parses `sasl.jaas.config`: login modules with their options, such as
+"""Parses JAAS configuration: login modules and their options, from `sasl.jaas.config` or a JAAS file. For example:
 
-org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";
+    org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";
 
-A JAAS file has them in sections: `KafkaServer { ... };`. The tokens are those of Java's StreamTokenizer. Errors have a
-position and never a part of the text: after a missing quote, any word can belong to a password.
+A JAAS file groups modules in sections, such as `KafkaServer { ... };`. Tokens follow Java's StreamTokenizer. Errors
+report a position but never quote the text, because after a missing quote any word could be part of a password.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from klamm.tuples import NamedTuple
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
 _QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)
 _LETTER: Final = r"[A-Za-z_$]|[^\0-\x9f]"
-"""A class with the range of all other characters would take many milliseconds to compile."""
+"""Written as a negated class, because a range of all non-ASCII characters takes many milliseconds to compile."""
 _WORD: Final = re.compile(f"(?:{_LETTER})(?:{_LETTER}|[0-9.-])*")
 _WORD_OF_FILE: Final = re.compile(f"(?:{_LETTER}|[*])(?:{_LETTER}|[*0-9.-])*")
 _ESCAPE: Final = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
@@ -35,14 +35,14 @@ _SECTION: Final = "KafkaServer"
 
 class LoginModule(NamedTuple):
     name: str
-    """The Java class."""
+    """The name of the Java class."""
     options: Mapping[str, str]
 
 
 def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> list[LoginModule]:
-    """Those of a mechanism on a listener: of its setting, else of the JAAS file. Raises ConfigError.
+    """Return the login modules for a mechanism on a listener, from its setting or else the JAAS file.
 
-    `properties`: Java's system properties.
+    `properties` are the Java system properties. Raises ConfigError.
     """
     name, text = settings.name(JAAS_CONFIG), settings.get(JAAS_CONFIG)
     if text is not None:
@@ -60,12 +60,15 @@ def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> 
 
 
 def options_of(modules: list[LoginModule], class_name: str) -> Mapping[str, str]:
-    """Those of the first module of a class, else of the first module: a section has the modules of all mechanisms."""
+    """Return the options of the first module of the given class, or of the first module if there is none.
+
+    A JAAS section can hold the modules of several mechanisms.
+    """
     return next((module for module in modules if module.name.endswith(f".{class_name}")), modules[0]).options
 
 
 def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, list[LoginModule]]:
-    """`location`: the value of java.security.auth.login.config, a path or a file: URL. Raises ConfigError."""
+    """Read a JAAS file. `location` is java.security.auth.login.config, a path or file: URL. Raises ConfigError."""
     try:
         path = expand(location.removeprefix("="), properties)
         data = Path(of_file_url(path) if path.startswith("file:") else path).read_bytes()
@@ -79,7 +82,7 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
 
 
 def parse_jaas(text: str) -> list[LoginModule]:
-    """Raises ValueError with what is expected."""
+    """Parse a `sasl.jaas.config` value. Raises ValueError, whose message says what was expected."""
     parser, modules = _Parser(text, None), []
     while not parser.is_at_end:
         modules.append(parser.module())
@@ -89,7 +92,7 @@ def parse_jaas(text: str) -> list[LoginModule]:
 
 
 def parse_jaas_file(text: str, properties: Mapping[str, str] | None = None) -> dict[str, list[LoginModule]]:
-    """The login modules of each section, with `properties` in place of `${name}`. Raises ValueError."""
+    """Return the login modules of each section, with `${name}` replaced from `properties`. Raises ValueError."""
     parser = _Parser(text, properties or {})
     sections: dict[str, list[LoginModule]] = {}
     while not parser.is_at_end:
@@ -106,7 +109,7 @@ def parse_jaas_file(text: str, properties: Mapping[str, str] | None = None) -> d
 
 class _Parser:
     def __init__(self, text: str, properties: Mapping[str, str] | None) -> None:
-        """`properties`: None for the text of a setting, in which `${name}` has no meaning."""
+        """`properties` is None when parsing a setting, where `${name}` has no special meaning."""
         self._text, self._properties = re.sub(r"\r\n?", "\n", text), properties
         self._word = _WORD if properties is None else _WORD_OF_FILE
         self._end = self._position = 0
@@ -130,14 +133,14 @@ class _Parser:
         return LoginModule(name, options)
 
     def text(self, expected: str) -> str:
-        """The next token, which must be a word or in quotes."""
+        """Consume and return the next token, which must be a word or a quoted string."""
         if word := self._word.match(self._text, self._position):
             self._advance(word.end())
             return word[0]
         quoted = _QUOTED.match(self._text, self._position)
         if quoted is None:
             raise self.error(expected)
-        if not quoted[3] and self._open_quote is None:  # in Java, the end of the line closes it
+        if not quoted[3] and self._open_quote is None:  # Java closes an open quote at the end of the line
             self._open_quote = self._position
         self._advance(quoted.end())
         return _ESCAPE.sub(lambda part: chr(int(part[1], 8)) if part[1] else _ESCAPED.get(part[2], part[2]), quoted[2])
@@ -153,7 +156,7 @@ class _Parser:
             raise self.error(expected)
 
     def error(self, expected: str) -> ValueError:
-        """The error at the end of the last token."""
+        """Return an error positioned at the end of the last token, or at an unclosed quote."""
         position = self._end
         if self._open_quote is not None:
             position, expected = self._open_quote, "a closing quote on the same line"

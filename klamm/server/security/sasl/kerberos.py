@@ -12,14 +12,14 @@ from klamm.server.security.sasl.kerberos_names import KerberosRule, short_name
 
 _NO_LAYER: Final = 1
 _OFFER: Final = bytes((_NO_LAYER, 0, 0, 0))
-"""Messages are neither signed nor encrypted after the authentication: TLS does that."""
+"""Offers no security layer. After authentication, signing and encryption are left to TLS."""
 
 
 class Keytab:
-    """The identity of this server, from the options of its login module."""
+    """The server's Kerberos credentials, loaded from the keytab that its login module names."""
 
     def __init__(self, options: Mapping[str, str], setting: str, rules: Sequence[KerberosRule]) -> None:
-        """Raises ConfigError."""
+        """Load the credentials. Raises ConfigError."""
         try:
             gssapi: Any = import_module("gssapi")
         except (ImportError, OSError) as error:
@@ -49,7 +49,7 @@ class Keytab:
 
 
 class GssapiExchange:
-    """An `Exchange`: tokens until both sides trust each other, then one message each about security layers."""
+    """A GSSAPI `Exchange`. Tokens are exchanged until the context is established, then the security layer is agreed."""
 
     def __init__(self, context: Any, failure: type[Exception], user_of: Callable[[str], str]) -> None:
         self._context, self._failure, self._user_of = context, failure, user_of

@@ -1,4 +1,4 @@
-"""Names of Kerberos principals as Kafka's users see them: `sasl.kerberos.principal.to.local.rules`."""
+"""Maps Kerberos principals to user names, according to `sasl.kerberos.principal.to.local.rules`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PARAMETER: Final = re.compile(r"\$(\d*)")
 
 
 class KerberosRule(NamedTuple):
-    """A rule for names with `components` parts before the realm; None for those of the default realm."""
+    """A rule for names with `components` parts before the realm. With None, it is the DEFAULT rule."""
 
     components: int | None
     format: str = ""
@@ -30,9 +30,10 @@ class KerberosRule(NamedTuple):
     case: str = ""
 
     def apply(self, parts: Sequence[str], default_realm: str) -> str | None:
-        """`parts`: the realm, the user or service, and perhaps the host. None if the rule is about other names.
+        """Return the mapped name, or None if the rule does not match.
 
-        Raises IndexError, ValueError if the rule names a part or group that does not exist.
+        `parts` holds the realm, the user or service, and optionally the host. Raises IndexError or ValueError if the
+        rule refers to a part or group that does not exist.
         """
         if self.components is None:
             return parts[1] if parts[0] == default_realm else None
@@ -47,7 +48,7 @@ class KerberosRule(NamedTuple):
 
 
 def parse_kerberos_rules(rules: Sequence[str]) -> list[KerberosRule]:
-    """As in Hadoop: DEFAULT, or `RULE:[n:format](regex)s/pattern/replacement/g/L`. Raises ConfigError."""
+    """Parse Hadoop-style rules: DEFAULT or `RULE:[n:format](regex)s/pattern/replacement/g/L`. Raises ConfigError."""
     return [_parse(text.strip()) for text in rules] or [KerberosRule(None)]
 
 
@@ -65,7 +66,7 @@ def _parse(text: str) -> KerberosRule:
 
 
 def short_name(name: str, rules: Sequence[KerberosRule], default_realm: str) -> str | None:
-    """The user that a principal such as `alice@EXAMPLE.COM` stands for; None if no valid rule applies to it."""
+    """Return the user name for a principal such as `alice@EXAMPLE.COM`, or None if no valid rule applies."""
     found = _NAME.fullmatch(name)
     if found is None:
         return None if "@" in name else name
@@ -75,7 +76,7 @@ def short_name(name: str, rules: Sequence[KerberosRule], default_realm: str) -> 
         try:
             short = rule.apply(parts, default_realm)
         except (IndexError, ValueError):
-            return None  # as in Kafka, later rules do not count
+            return None  # as in Kafka, later rules are not tried
         if short is not None:
             return None if "/" in short or "@" in short else short
     return None

@@ -1,4 +1,4 @@
-"""The keys of a token issuer (RFC 7517). The key for a token is chosen as by jose4j, which Kafka uses."""
+"""Reads a token issuer's key set (JWKS, RFC 7517) and verifies signatures. Keys are selected as by Kafka's jose4j."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _KEY_TYPES: Final = {
        for bits in (256, 384, 512)},
     "EdDSA": "OKP",
 }  # fmt: skip
-"""By algorithm."""
+"""The key type for each signature algorithm."""
 _CURVES: Final = {"ES256": "P-256", "ES384": "P-384", "ES512": "P-521"}
 _RSA_BITS_MIN: Final = 2048
 _PRIVATE_PARTS: Final = ("d", "p", "q", "dp", "dq", "qi", "oth")
@@ -27,7 +27,7 @@ _IDENTIFIERS: Final = ("kid", "x5t", "x5t#S256")
 
 
 def read_keys(issuer: Issuer) -> Keys:
-    """Raises ValueError."""
+    """Fetch the issuer's key set and return its usable keys. Raises ValueError."""
     try:
         content = json.loads(issuer.read())
     except json.JSONDecodeError as error:
@@ -45,7 +45,10 @@ def read_keys(issuer: Issuer) -> Keys:
 
 
 def key_for(header: Mapping[str, Any], keys: Keys) -> Mapping[str, Any] | None:
-    """The first key that fits the header of a token. Raises InvalidTokenError for an unknown algorithm."""
+    """Return the first key that matches a token's header, or None.
+
+    Raises InvalidTokenError for an unknown algorithm.
+    """
     algorithm = header.get("alg")
     if not isinstance(algorithm, str) or algorithm not in _KEY_TYPES:
         raise InvalidTokenError(f"its algorithm is {algorithm!r:.20}; expected a signature such as RS256")

@@ -1,4 +1,4 @@
-"""The SASL mechanisms of a listener, as its settings have them."""
+"""Creates a listener's SASL mechanisms from its settings."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ _USER: Final = "user_"
 
 
 def login_modules(config: BrokerConfig, listener: str, mechanism: str) -> list[LoginModule]:
-    """Those of a mechanism on a listener, from the static settings. Raises ConfigError."""
+    """Return the login modules for a mechanism on a listener, from the static settings. Raises ConfigError."""
     return jaas.login_modules(config.of_listener(listener).of(mechanism), config.java_properties)
 
 
 def sasl_settings(broker: Broker, settings: ListenerSettings) -> SaslSettings:
-    """Raises ConfigError."""
+    """Create the enabled mechanisms and collect the other SASL settings of a listener. Raises ConfigError."""
     enabled = settings.with_mechanisms()[1:]
     return SaslSettings(
         {each.mechanism: _mechanism(broker, each) for each in enabled},
@@ -89,7 +89,7 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
 
 
 def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, str]) -> Validate:
-    """Unsecured tokens, unless Kafka's handler for signed ones is set."""
+    """Return the token validator. It accepts unsecured tokens unless Kafka's handler for signed ones is configured."""
     from klamm.server.security.sasl.issuer import Issuer
     from klamm.server.security.sasl.key_set import read_keys
     from klamm.server.security.sasl.token_validation import SignedTokens, TokenRules, UnsecuredTokens
@@ -127,7 +127,7 @@ def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, st
 def _passwords(modules: list[LoginModule]) -> Mapping[str, str]:
     return {
         option.removeprefix(_USER): value
-        for module in reversed(modules)  # the first one with a user applies
+        for module in reversed(modules)  # so that the first module that lists a user wins
         if module.name == PLAIN_MODULE
         for option, value in module.options.items()
         if option.startswith(_USER)

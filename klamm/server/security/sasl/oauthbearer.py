@@ -21,7 +21,7 @@ _AUTH: Final = re.compile(r"(?P<scheme>\w+) +(?P<token>[-_~+/.a-zA-Z0-9]+=*)")
 
 
 class InvalidTokenError(Exception):
-    """`scope`: the missing one, if the token is valid otherwise."""
+    """A token was rejected. `scope` is the required scope if lacking it is the token's only fault."""
 
     def __init__(self, reason: str, scope: str | None = None) -> None:
         super().__init__(reason)
@@ -30,16 +30,16 @@ class InvalidTokenError(Exception):
 
 class Token(NamedTuple):
     principal: str
-    """The name, without a type."""
+    """The user name, without the `User:` prefix."""
     expires_ms: int
 
 
 Validate = Callable[[str], Token | Reply[Token]]
-"""Checks a token. Raises InvalidTokenError, as the reply does."""
+"""Validates a token. It raises InvalidTokenError, or resolves its reply with one."""
 
 
 class OAuthBearerExchange:
-    """An `Exchange`."""
+    """The server side of an OAUTHBEARER `Exchange`."""
 
     def __init__(self, validate: Validate) -> None:
         self._validate = validate
@@ -88,7 +88,7 @@ class OAuthBearerExchange:
         return b""
 
     def _refuse(self, error: InvalidTokenError) -> bytes:
-        """The client confirms that it has got the error; only then the authentication has failed."""
+        """Return an error challenge. Authentication fails only after the client has acknowledged it."""
         log.info("a token is refused: %s", error)
         status = "invalid_token" if error.scope is None else "insufficient_scope"
         scope = "" if error.scope is None else f', "scope":"{error.scope}"'

@@ -9,7 +9,7 @@ from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 
 
 class PlainExchange:
-    """An `Exchange`."""
+    """The server side of a PLAIN `Exchange`."""
 
     def __init__(self, passwords: Mapping[str, str]) -> None:
         self._passwords = passwords

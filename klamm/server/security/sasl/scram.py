@@ -39,7 +39,7 @@ class Credential(NamedTuple):
 
 
 class ScramExchange:
-    """An `Exchange`. `credential(name, is_token)`: None for an unknown user."""
+    """The server side of a SCRAM `Exchange`. `credential(name, is_token)` returns None for an unknown user."""
 
     def __init__(
         self,
@@ -49,9 +49,10 @@ class ScramExchange:
         secret: bytes,
         usual: Callable[[], tuple[bytes, int]] = lambda: (bytes(16), ITERATIONS_MIN),
     ) -> None:
-        """`secret`: from it come the salts of unknown users, which stay the same as those of known ones do.
+        """Unknown users get fake credentials, so that a client cannot find out which users exist.
 
-        `usual`: the salt and the iterations of a known user. Those of unknown ones look alike.
+        `secret` seeds their salts, which are stable like real ones. `usual` returns a real user's salt and iteration
+        count, which the fake ones imitate.
         """
         self._usual = usual
         self._hash, self._credential_of, self._new_nonce = HASHES[mechanism], credential, nonce
@@ -74,7 +75,8 @@ class ScramExchange:
         name = first["name"].replace("=2C", ",").replace("=3D", "=")
         extensions = dict(part.split("=", 1) for part in first["extensions"].split(",")[1:])
         is_token = extensions.get("tokenauth", "").lower() == "true"
-        if first["wanted"] and first["wanted"] != first["name"]:  # whether or not the user is known
+        # Checked before the user lookup, so it reveals nothing.
+        if first["wanted"] and first["wanted"] != first["name"]:
             reason = "Authentication failed: Client requested an authorization id that is different from username"
             raise AuthenticationError(reason, reason)
         found = self._credential_of(name, is_token)
@@ -107,10 +109,10 @@ class ScramExchange:
         return hmac.digest(key, message, self._hash)
 
     def _unknown(self, name: str) -> Credential:
-        """The exchange with an unknown user looks like one with a wrong password."""
+        """Return a fake credential, so that an unknown user looks like a wrong password."""
         seed = self._sign(self._secret, name.encode())
         known, iterations = self._usual()
         salt = (seed * (len(known) // len(seed) + 1))[: len(known)]
-        if known.isalnum():  # those of Kafka's tools
+        if known.isalnum():  # Kafka's tools generate alphanumeric salts
             salt = bytes(_DIGITS[byte % len(_DIGITS)] for byte in salt)
         return Credential(salt, seed, seed, iterations, Identity(""))

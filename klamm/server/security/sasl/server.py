@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 TIME_MS: Final = 30_000.0
-"""The time for a client to authenticate."""
+"""How long a new connection has to authenticate."""
 _REPEAT_MS: Final = 1000.0
-"""The time between two re-authentications of a client, from the begin of the first."""
+"""The minimum time between the starts of two re-authentications on a connection."""
 
 
 class _State(Enum):
     VERSIONS = auto()
-    """The client may ask for versions, or begin."""
+    """The client may send ApiVersions or SaslHandshake."""
     HANDSHAKE = auto()
     EXCHANGE = auto()
     DONE = auto()
@@ -46,15 +46,15 @@ class _State(Enum):
 class SaslSettings(NamedTuple):
     mechanisms: Mapping[str, Mechanism]
     session_ms: Mapping[str, int]
-    """`connections.max.reauth.ms` by mechanism; 0: clients need not authenticate again."""
+    """`connections.max.reauth.ms` by mechanism. 0 means that clients need not re-authenticate."""
     frame_bytes_max: int
-    """The limit for requests of clients that are not authenticated."""
+    """The maximum request size before authentication."""
     delay_ms: float
-    """How long a client waits for the response that refuses it."""
+    """How long the response to a failed authentication is delayed."""
 
 
 class _Client:
-    """The progress of one connection."""
+    """The authentication state of one connection."""
 
     __slots__ = ("exchange", "expires_ms", "has_headers", "identity", "mechanism", "repeated_ms", "state", "timer")
 
@@ -65,17 +65,17 @@ class _Client:
         self.exchange: Exchange | None = None
         self.mechanism = ""
         self.identity: Identity | None = None
-        """The last one, also while the client authenticates again."""
+        """The last authenticated identity. It is kept during re-authentication."""
         self.has_headers = False
-        """Whether messages come in SaslAuthenticate requests."""
+        """Whether SASL messages are wrapped in SaslAuthenticate requests, which they are after SaslHandshake v1."""
         self.expires_ms: float | None = None
-        """When the client must have authenticated again, in monotonic time."""
+        """The monotonic time by which the client must re-authenticate."""
         self.repeated_ms = float("-inf")
-        """When the client last began to authenticate again, in monotonic time."""
+        """The monotonic time at which the client last started to re-authenticate."""
 
 
 class SaslServer:
-    """A `Server` in front of the one that serves requests."""
+    """A `Server` that authenticates each connection with SASL before it passes requests on to `server`."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class SaslServer:
         self._clients: dict[int, _Client] = {}
 
     def connected(self, connection: Connection) -> bool:
-        """Begin with a new connection."""
+        """Start the authentication timeout for a new connection, and limit its request size."""
         self._clients[connection.id] = _Client(self._clock.call_later(TIME_MS, lambda: self._expire(connection)))
         connection.limit_requests(self._settings.frame_bytes_max)
         return True
@@ -102,7 +102,7 @@ class SaslServer:
     def disconnected(self, connection: Connection) -> None:
         client = self._clients.pop(connection.id, None)
         if client is not None:
-            client.timer.cancel()  # or it would keep the closed connection in memory
+            client.timer.cancel()  # otherwise the timer would keep the closed connection in memory
         self._server.disconnected(connection)
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
@@ -118,7 +118,7 @@ class SaslServer:
                 if self._clock.monotonic_ms() > client.expires_ms:
                     raise ProtocolError("the client has not authenticated again in time")
                 response = self._serve(connection, frame)
-                connection.shortcut = None  # it would serve requests after the end of the session
+                connection.shortcut = None  # the native path would not check for session expiry
                 return response
             client.state, client.repeated_ms = _State.HANDSHAKE, self._clock.monotonic_ms()
         if client.state is _State.EXCHANGE:
@@ -152,7 +152,7 @@ class SaslServer:
         return _encoded(response, version, correlation_id)
 
     def _continue(self, connection: Connection, client: _Client, frame: bytes) -> Encoded | Reply[Encoded]:
-        """The next message of the exchange."""
+        """Handle the client's next SASL message."""
         assert client.exchange is not None
         data, version, correlation_id = frame, -1, 0
         if client.has_headers:
@@ -205,7 +205,7 @@ class SaslServer:
         return _encoded(response, version, correlation_id)
 
     def _complete(self, connection: Connection, client: _Client, identity: Identity) -> int:
-        """The client is authenticated. Returns the time until it has to do it again, 0 for ever."""
+        """Mark the client as authenticated. Return the session lifetime in milliseconds, or 0 if it is unlimited."""
         now_ms = self._clock.monotonic_ms()
         client.state, client.identity, client.exchange = _State.DONE, identity, None
         connection.authenticated(identity.principal, is_token=identity.is_token)
@@ -220,7 +220,7 @@ class SaslServer:
         return session_ms
 
     def _may_repeat(self, client: _Client) -> bool:
-        """Whether a client with a limited session can authenticate again now."""
+        """Return whether the client has a limited session and may re-authenticate now."""
         return client.expires_ms is not None and self._clock.monotonic_ms() - client.repeated_ms >= _REPEAT_MS
 
     # -- refusals
@@ -247,7 +247,7 @@ class SaslServer:
         version: int,
         correlation_id: int,
     ) -> Reply[Encoded]:
-        """Send the last response, after a delay, so that wrong passwords cannot be tried quickly."""
+        """Send the final response and close the connection, after a delay that slows down password guessing."""
         client.state = _State.FAILED
         log.info("connection from %s refused: %s", connection.client_host, reason)
         last = [] if version < 0 else _encoded(response, version, correlation_id)

@@ -1,4 +1,4 @@
-"""Delegation tokens as SCRAM credentials: the user is the id of the token, the password its HMAC in base64."""
+"""Delegation tokens as SCRAM credentials. The user name is the token id, and the password is its HMAC in base64."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _KNOWN_MAX: Final = 1024
 
 
 class TokenCredentials:
-    """Those of one SCRAM mechanism. The keys of the last tokens are kept, as they take milliseconds."""
+    """The token credentials for one SCRAM mechanism. Derived keys are cached, because they take milliseconds."""
 
     def __init__(self, broker: Broker, mechanism: int) -> None:
         self._broker, self._mechanism = broker, mechanism
         self._known: dict[str, tuple[bytes, bytes, bytes]] = {}
 
     def find(self, token_id: str) -> Credential | None:
-        """None for an unknown token, and if there are no tokens."""
+        """Return a token's credential, or None if the token is unknown or tokens are disabled."""
         token = self._broker.metadata.image.delegation_tokens.get(token_id)
         secret_key = self._broker.config.get("delegation.token.secret.key")
         if token is None or not secret_key:

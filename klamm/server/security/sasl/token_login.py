@@ -1,6 +1,7 @@
-"""The client side of SASL/OAUTHBEARER, for commands and nodes: gets a token in the ways of Kafka's clients.
+"""The client side of SASL/OAUTHBEARER, for commands and nodes. It obtains tokens in the same ways as Kafka's clients.
 
-The token comes from the issuer (client credentials grant, RFC 6749) or a file. For tests it is made here, unsecured.
+A token comes from the issuer (client credentials grant, RFC 6749) or from a file. For tests, an unsecured token is
+generated locally.
 """
 
 from __future__ import annotations
@@ -31,15 +32,16 @@ _JAAS: Final = "sasl.jaas.config"
 _ID, _SECRET = "sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret"
 _SCOPE: Final = "sasl.oauthbearer.scope"
 KEYS: Final = (URL, _ID, _SECRET, _SCOPE)
-"""The settings of a login that brokers have."""
+"""The login settings that can be given in a broker's configuration."""
 _RENEW_AFTER: Final = 0.8
-"""The part of its lifetime after which a node replaces its token."""
+"""The fraction of a token's lifetime after which a node renews it."""
 
 
 class TokenLogin:
-    """`settings` are those of a Kafka client, `options` those of its login module.
+    """Logs in with an OAuth token. `settings` are Kafka client settings, and `options` those of the login module.
 
-    With a `runtime` it is the login of a node, which keeps its token and gets a new one on a thread. Commands block.
+    A node passes a `runtime`, which makes the login cache its token and renew it on a thread. Without one, as in
+    commands, fetching a token blocks.
     """
 
     def __init__(
@@ -49,7 +51,7 @@ class TokenLogin:
         properties: Mapping[str, str] | None = None,
         runtime: Runtime | None = None,
     ) -> None:
-        """`properties`: Java's system properties. Raises ConfigError."""
+        """`properties` are the Java system properties. Raises ConfigError."""
         self._settings, self._options, self._runtime = settings, options, runtime
         self._issuer = Issuer(URL, settings[URL], options, properties or {}) if settings.get(URL) else None
         self._token, self._renew_ms = "", 0.0
@@ -66,7 +68,10 @@ class TokenLogin:
             raise ConfigError(_JAAS, None, f"a login module with clientId and clientSecret, or {_ID} and {_SECRET}")
 
     async def authenticate(self, ask: Ask) -> int:
-        """Authenticate a connection. Returns for how many ms, 0 for ever. Raises KafkaError."""
+        """Authenticate a connection. Return the session lifetime in milliseconds, or 0 if unlimited.
+
+        Raises KafkaError.
+        """
         token = await self.token()
         prefix = "unsecuredLoginExtension_" if self._issuer is None else "extension_"
         extensions = "".join(
@@ -76,13 +81,13 @@ class TokenLogin:
         )
         await choose(ask, "OAUTHBEARER")
         response = await send(ask, f"n,,\x01auth=Bearer {token}\x01{extensions}\x01".encode())
-        if response.auth_bytes:  # why the token is refused; the server fails once it knows that this has arrived
+        if response.auth_bytes:  # An error challenge. The server fails the authentication once it is acknowledged.
             self._renew_ms = 0
             response = await send(ask, b"\x01")
         return int(response.session_lifetime_ms)
 
     async def token(self) -> str:
-        """A token that has not expired. Raises KafkaError."""
+        """Return a token that has not expired. Raises KafkaError."""
         now_ms = (StoppedClock() if self._runtime is None else self._runtime.clock).time_ms()
         if self._issuer is None:
             return _unsecured(self._options, now_ms // 1000)
@@ -106,7 +111,7 @@ class TokenLogin:
         )
 
     def _requested(self, issuer: Issuer) -> str:
-        """Ask the issuer. Raises KafkaError."""
+        """Request a token from the issuer. Raises KafkaError."""
         client, secret = self._credentials
         if self._settings.get("sasl.oauthbearer.header.urlencode", "").lower() == "true":
             client, secret = quote_plus(client), quote_plus(secret)
@@ -128,7 +133,7 @@ class TokenLogin:
 
 
 def _unsecured(options: Mapping[str, str], now_s: int) -> str:
-    """A token without a signature, with the claims of the login module."""
+    """Generate an unsigned token with the claims from the login module's options."""
     claims: dict[str, Any] = {"iat": now_s, "exp": now_s + int(options.get("unsecuredLoginLifetimeSeconds", "3600"))}
     for name, value in options.items():
         kind, _, claim = name.partition("Claim_")
@@ -137,6 +142,6 @@ def _unsecured(options: Mapping[str, str], now_s: int) -> str:
         elif kind == "unsecuredLoginNumber":
             claims[claim] = float(value)
         elif kind == "unsecuredLoginList" and value:
-            claims[claim] = value[1:].split(value[0])  # the first character separates the others
+            claims[claim] = value[1:].split(value[0])  # the first character is the separator
     parts = (urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in ({"alg": "none"}, claims))
     return f"{'.'.join(parts)}."

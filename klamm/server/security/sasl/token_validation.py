@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _SHOWN_MAX: Final = 100
-"""The number of characters of a claim in the log."""
+"""The maximum number of characters of a claim that are logged."""
 
 
 def decode_token(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The header and the claims, which are not verified. Raises InvalidTokenError."""
+    """Return a token's header and claims without verifying them. Raises InvalidTokenError."""
     parts = text.split(".")
     try:
         header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:-1])
@@ -36,7 +36,7 @@ def decode_token(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 def time_ms(claims: Mapping[str, Any], name: str) -> int | None:
-    """A claim with a time, None if it is missing. Raises InvalidTokenError."""
+    """Return a time claim in milliseconds, or None if it is missing. Raises InvalidTokenError."""
     seconds = claims.get(name)
     if seconds is None:
         return None
@@ -65,10 +65,10 @@ def _expiry_ms(claims: Mapping[str, Any], earliest_ms: int) -> int:
 
 
 class UnsecuredTokens:
-    """Anyone can make such tokens. `options`: those of the login module, as Kafka has them."""
+    """Validates unsigned tokens, which anyone can create. `options` are Kafka's login module options."""
 
     def __init__(self, clock: Clock, options: Mapping[str, str]) -> None:
-        """Raises ValueError."""
+        """Parse the options. Raises ValueError."""
         self._clock = clock
         self._principal = options.get("unsecuredValidatorPrincipalClaimName", "").strip() or "sub"
         self._scope = options.get("unsecuredValidatorScopeClaimName", "").strip() or "scope"
@@ -89,7 +89,7 @@ class UnsecuredTokens:
         scopes = claims.get(self._scope, [])
         if isinstance(scopes, int | float):
             raise _wrong(claims, self._scope, "a string or a list")
-        # As in Kafka, a string is a single scope, also with spaces.
+        # As in Kafka, a string is a single scope even if it contains spaces.
         known = [str(scope).strip() for scope in (scopes if isinstance(scopes, list) else [scopes])]
         if missing := [scope for scope in self._required if scope not in known]:
             raise InvalidTokenError(f"the claim {self._scope} lacks {missing[0]}", f"[{', '.join(self._required)}]")
@@ -97,7 +97,10 @@ class UnsecuredTokens:
 
 
 class TokenRules(NamedTuple):
-    """The settings `sasl.oauthbearer.*`. Without `audience` or `issuer`, any is accepted."""
+    """The `sasl.oauthbearer.*` settings for signed tokens.
+
+    If `audience` or `issuer` is unset, any value is accepted.
+    """
 
     audience: tuple[str, ...] = ()
     issuer: str | None = None
@@ -108,10 +111,10 @@ class TokenRules(NamedTuple):
     retry_ms: float = 100
 
     def check(self, claims: Mapping[str, Any], now_ms: int) -> Token:
-        """The checks of Kafka's BrokerJwtValidator. Raises InvalidTokenError."""
+        """Validate a token's claims as Kafka's BrokerJwtValidator does. Raises InvalidTokenError."""
         expires_ms = _expiry_ms(claims, now_ms - self.skew_s * 1000)
         issued_ms, valid_ms = time_ms(claims, "iat"), time_ms(claims, "nbf") or 0
-        if issued_ms is None or not 0 <= issued_ms <= expires_ms:  # it may be in the future
+        if issued_ms is None or not 0 <= issued_ms <= expires_ms:  # iat may be in the future
             raise _wrong(claims, "iat", "a time before exp")
         if valid_ms > min(now_ms + self.skew_s * 1000, expires_ms):
             raise _wrong(claims, "nbf", "a time in the past, and before exp")
@@ -129,7 +132,7 @@ class TokenRules(NamedTuple):
 
 
 def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
-    """A claim that is a string or a list of them; empty for other types."""
+    """Return a claim that is a string or a list of strings as a list. Other types give an empty list."""
     value = claims.get(name)
     values = value if isinstance(value, list) else [value] if isinstance(value, str) else []
     if not all(isinstance(each, str) for each in values):
@@ -138,7 +141,7 @@ def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
 
 
 class SignedTokens:
-    """Tokens that are signed with a key of the issuer. `read_keys` runs on a thread, and raises ValueError."""
+    """Validates tokens signed with one of the issuer's keys. `read_keys` runs on a thread and may raise ValueError."""
 
     def __init__(self, runtime: Runtime, rules: TokenRules, read_keys: Callable[[], Keys]) -> None:
         self._runtime, self._clock, self._rules, self._read_keys = runtime, runtime.clock, rules, read_keys

@@ -1,4 +1,4 @@
-"""Listeners and connections between nodes use TLS with the key stores and settings of Kafka.
+"""TLS for listeners and for connections between nodes, using Kafka's key stores and settings.
 
-Begin with `context.py`; `stores.py` reads the files.
+Begin with `context.py`. `stores.py` reads the files.
 """

@@ -22,7 +22,7 @@ _BROKEN_HASHES: Final = ("md2", "md4", "md5")
 
 
 class _Checked:
-    """Ends a handshake that OpenSSL has accepted, but Java would refuse."""
+    """A mixin that fails a handshake which OpenSSL has accepted but Java would reject."""
 
     def do_handshake(self: Any, *arguments: Any) -> None:
         super().do_handshake(*arguments)  # type: ignore[misc]
@@ -43,13 +43,17 @@ class _CheckedSocket(_Checked, ssl.SSLSocket):
 
 
 class JavaContext(ssl.SSLContext):
-    """Java accepts SHA-1 in certificates. OpenSSL only does at its security level 0, which has no limits at all."""
+    """An SSL context that accepts what Java accepts.
+
+    Java allows SHA-1 in certificates. OpenSSL does so only at security level 0, which has no limits at all, so
+    `_Checked` applies Java's limits after the handshake.
+    """
 
     sslobject_class, sslsocket_class = _CheckedObject, _CheckedSocket
     suites_of_13: tuple[str, ...] = ()
 
     def limit(self, settings: StoreSettings) -> None:
-        """Raises ConfigError."""
+        """Restrict the TLS versions and cipher suites according to `settings`. Raises ConfigError."""
         names, listed = settings.get(_PROTOCOLS), settings.get(_SUITES)
         if not names:  # Java's defaults: `ssl.protocol` only limits clients
             is_limited = self.protocol == ssl.PROTOCOL_TLS_CLIENT and settings.get("ssl.protocol") == "TLSv1.2"
@@ -73,9 +77,10 @@ class JavaContext(ssl.SSLContext):
             self._offer(":".join(self.suites_of_13))
 
     def _offer(self, suites_of_13: str) -> None:
-        """Python has no method for the suites of TLS 1.3 before 3.15, so this calls OpenSSL's function.
+        """Set the TLS 1.3 cipher suites. Before Python 3.15 there is no method for that, so this calls OpenSSL
+        directly.
 
-        Where that is not possible, all suites are offered, and a handshake that chooses another one is refused.
+        Where that is not possible, all suites are offered, and a handshake that picks an unlisted one is rejected.
         """
         if hasattr(self, "set_ciphersuites"):
             self.set_ciphersuites(suites_of_13)
@@ -90,7 +95,7 @@ class JavaContext(ssl.SSLContext):
 
 
 def openssl_name(suite: str) -> str:
-    """`TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` -> `ECDHE-RSA-AES256-GCM-SHA384`."""
+    """Convert a suite name, e.g. `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` to `ECDHE-RSA-AES256-GCM-SHA384`."""
     name = suite.removeprefix("TLS_").replace("_WITH_", "_")
     for bits in ("128", "256"):
         name = name.replace(f"AES_{bits}_CBC_", f"AES{bits}_").replace(f"AES_{bits}_", f"AES{bits}_")
@@ -99,7 +104,10 @@ def openssl_name(suite: str) -> str:
 
 
 def _check_strength(chain: list[str]) -> None:
-    """The defaults of jdk.certpath.disabledAlgorithms. `chain`: PEM, up to the trusted certificate. Raises OSError."""
+    """Enforce the defaults of jdk.certpath.disabledAlgorithms on a verified chain of PEM certificates.
+
+    Raises OSError.
+    """
     for number, text in enumerate(chain, 1):
         certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))
         signature, key = certificate["signature_algorithm"]["algorithm"].native, certificate.public_key

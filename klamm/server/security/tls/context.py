@@ -1,4 +1,4 @@
-"""TLS contexts from Kafka's settings. They follow changes of the stores while the node runs."""
+"""Builds TLS contexts from Kafka's settings, and reloads them when the key store or trust store changes."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ log = logging.getLogger(__name__)
 _CLIENT_AUTH: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
 _KEY_STORE, _TRUST_STORE = "ssl.keystore.location", "ssl.truststore.location"
 _MEMORY: Final = "/dev/shm"
-"""A directory that is never on a disk, where there is one."""
+"""A RAM-backed directory, on systems that have it."""
 _CHECK_MS: Final = 1000.0
 
 
 class Stores(NamedTuple):
-    """The content of the key store and the trust store, as it was when they were read. None: not set."""
+    """A snapshot of the key store's and trust store's contents. None means that the store is not configured."""
 
     settings: StoreSettings
     identity: Identity | None
@@ -40,11 +40,11 @@ class Stores(NamedTuple):
 
     @classmethod
     def read(cls, settings: StoreSettings) -> Stores:
-        """Raises ConfigError."""
+        """Read both stores. Raises ConfigError."""
         return cls(settings, read_identity(settings), read_trusted(settings))
 
     def server_context(self) -> ssl.SSLContext:
-        """Raises ConfigError."""
+        """Return a context for incoming connections. Raises ConfigError."""
         if self.identity is None:
             raise ConfigError(self.settings.name(_KEY_STORE), None, "a key store, as a listener uses TLS")
         context = JavaContext(ssl.PROTOCOL_TLS_SERVER)
@@ -52,7 +52,7 @@ class Stores(NamedTuple):
         return self._complete(context)
 
     def client_context(self) -> ssl.SSLContext:
-        """Raises ConfigError."""
+        """Return a context for outgoing connections. Raises ConfigError."""
         context = JavaContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = bool(self.settings.text("ssl.endpoint.identification.algorithm"))
         return self._complete(context)
@@ -72,7 +72,7 @@ class Stores(NamedTuple):
                 "%s: no certificate is trusted; a PKCS12 store needs its password, and entries of keytool -importcert",
                 name,
             )
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, an intermediate authority suffices
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, trusting an intermediate CA suffices
         for number, certificate in enumerate(self.trusted, 1):
             try:
                 context.load_verify_locations(cadata=certificate)
@@ -81,7 +81,7 @@ class Stores(NamedTuple):
         return context
 
     def _load(self, context: ssl.SSLContext, identity: Identity) -> None:
-        """Python reads keys only from files: this one exists for a moment, and only this user can read it."""
+        """Load the key and certificates. Python reads keys only from files, so this uses a private temporary file."""
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
         key = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -97,17 +97,17 @@ class Stores(NamedTuple):
 
 
 def client_context(settings: StoreSettings) -> ssl.SSLContext:
-    """For outgoing connections. Raises ConfigError."""
+    """Read the stores and return a context for outgoing connections. Raises ConfigError."""
     return Stores.read(settings).client_context()
 
 
 class CurrentTls:
-    """The context for new connections. It is replaced when the stores change: their files, or their settings."""
+    """Holds the TLS context for new connections, and replaces it when the stores' files or settings change."""
 
     def __init__(
         self, settings: StoreSettings, clock: Clock, new: Callable[[Stores], ssl.SSLContext] = Stores.server_context
     ) -> None:
-        """Raises ConfigError."""
+        """Read the stores and build the first context. Raises ConfigError."""
         self._settings, self._clock, self._new = settings, clock, new
         self._checked_ms, self._signature = clock.monotonic_ms(), _signature(settings)
         self._stores = Stores.read(settings)
@@ -126,12 +126,12 @@ class CurrentTls:
 
     @property
     def stores(self) -> Stores:
-        """Those of `context`."""
+        """The stores that the current context was built from."""
         self._update()
         return self._stores
 
     def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
-        """The settings in use, with the stores that the listener has in `texts`."""
+        """Return the current settings with the store settings replaced by the listener's in `texts`."""
         assert self._following is not None
         old = self._following[1]
         new = old._replace(texts=texts)
@@ -164,7 +164,7 @@ def store_values(settings: StoreSettings) -> list[object]:
 
 
 def _signature(settings: StoreSettings) -> list[object]:
-    """What shows that a store was replaced."""
+    """Return a value that changes when a store's settings or file change."""
     found = store_values(settings)
     for key in (_KEY_STORE, _TRUST_STORE):
         try:

@@ -1,6 +1,6 @@
-"""Decrypts the private keys and certificates of Java's stores, which are encrypted with a password.
+"""Decrypts the password-protected private keys and certificates in Java's key stores.
 
-`cryptography` has the ciphers, but not all of Java's schemes, and shows no attributes of the entries of a store.
+`cryptography` has the ciphers, but lacks some of Java's schemes and does not expose the attributes of store entries.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _JKS: Final = "1.3.6.1.4.1.42.2.17.1.1"
 _JCEKS: Final = "1.3.6.1.4.1.42.2.19.1"
 _SHA1_BYTES: Final = 20
 _KEY, _IV = 1, 2
-"""The purposes of derived bytes in PKCS #12."""
+"""The PKCS #12 key derivation ids for a key and an IV."""
 
 
 class WrongPasswordError(ValueError):
@@ -24,7 +24,7 @@ class WrongPasswordError(ValueError):
 
 
 def decrypt_key(encrypted: bytes, password: str) -> bytes:
-    """An EncryptedPrivateKeyInfo as plain PKCS #8. Raises ValueError."""
+    """Decrypt an EncryptedPrivateKeyInfo to plain PKCS #8. Raises ValueError."""
     from asn1crypto.keys import EncryptedPrivateKeyInfo
 
     info = EncryptedPrivateKeyInfo.load(encrypted)
@@ -32,7 +32,7 @@ def decrypt_key(encrypted: bytes, password: str) -> bytes:
 
 
 def decrypt(scheme: Any, data: bytes, password: str) -> bytes:
-    """`scheme`: an EncryptionAlgorithm of asn1crypto. Raises ValueError."""
+    """Decrypt `data` with `scheme`, an asn1crypto EncryptionAlgorithm. Raises ValueError."""
     name = scheme["algorithm"].native
     if name == _JKS:
         return _decrypt_jks(data, password)
@@ -68,7 +68,7 @@ def _decrypt_blocks(cipher: str, key: bytes, iv: bytes, data: bytes) -> bytes:
 
 
 def _derive(scheme: Any, password: str, purpose: int, size: int) -> bytes:
-    """RFC 7292, appendix B.2, with SHA-1."""
+    """Derive key material from a password as in RFC 7292, appendix B.2, with SHA-1."""
     parts = scheme.kdf_salt, f"{password}\0".encode("utf-16-be")
     source = b"".join((part * 64)[: -(-len(part) // 64) * 64] for part in parts)
     derived = b""

@@ -16,7 +16,7 @@ _WHITENER: Final = b"Mighty Aphrodite"
 
 
 class JksEntry(NamedTuple):
-    """`key`: a private key in PKCS #8, still encrypted; None for a trusted certificate."""
+    """A key store entry. `key` is a still encrypted PKCS #8 private key, or None for a trusted certificate."""
 
     alias: str
     key: bytes | None
@@ -46,7 +46,7 @@ def is_jks(data: bytes) -> bool:
 
 
 def read_jks(data: bytes, password: str | None) -> list[JksEntry]:
-    """`password` None: the store is not checked. Raises ValueError."""
+    """Parse a key store. Its integrity is checked unless `password` is None. Raises ValueError."""
     reader = _Reader(data)
     if reader.take(4) not in _MAGICS or reader.number() not in (1, 2):
         raise ValueError("the file is no Java key store")

@@ -1,4 +1,4 @@
-"""Reads keys and certificates from PEM texts. As in Kafka, any white space can stand for the ends of lines."""
+"""Reads keys and certificates from PEM text. As in Kafka, any whitespace can stand in for line breaks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def is_pem(text: str) -> bool:
 
 
 def certificates_in(text: str) -> list[bytes]:
-    """In DER. Raises ValueError."""
+    """Return the certificates in `text` as DER. Raises ValueError."""
     from asn1crypto.parser import peek
 
     try:
@@ -34,7 +34,7 @@ def certificates_in(text: str) -> list[bytes]:
 
 
 def private_key_in(text: str, password: str | None) -> Any:
-    """The first private key. Raises ValueError, without a part of the text."""
+    """Return the first private key in `text`. Raises ValueError, whose message never quotes the text."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -60,7 +60,7 @@ def private_key_in(text: str, password: str | None) -> Any:
 
 
 def open_key(encrypted: bytes, password: str) -> Any:
-    """The private key of an EncryptedPrivateKeyInfo. Raises ValueError."""
+    """Decrypt and load an EncryptedPrivateKeyInfo. Raises ValueError."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_der_private_key
 
@@ -69,7 +69,7 @@ def open_key(encrypted: bytes, password: str) -> Any:
         plain = decrypt_key(encrypted, password)
     except WrongPasswordError:
         raise wrong from None
-    except (KeyError, TypeError, AttributeError):  # asn1crypto parses a part when it is used
+    except (KeyError, TypeError, AttributeError):  # asn1crypto parses lazily
         raise ValueError("the private key is damaged") from None
     try:
         return load_der_private_key(plain, None)
@@ -78,8 +78,8 @@ def open_key(encrypted: bytes, password: str) -> Any:
 
 
 def _blocks(text: str, kind: str) -> Iterator[tuple[str, str, bytes]]:
-    """The label, the cipher of OpenSSL's old format, and the data of each block of a kind. Raises ValueError."""
-    for block in _BLOCK.finditer(text.replace("\\r", "\r").replace("\\n", "\n")):  # a text that is on one line
+    """Yield (label, cipher of OpenSSL's legacy format, data) for each block of the given kind. Raises ValueError."""
+    for block in _BLOCK.finditer(text.replace("\\r", "\r").replace("\\n", "\n")):  # line breaks may be escaped
         label = " ".join(block[1].split())
         if not label.endswith(kind):
             continue

@@ -1,4 +1,4 @@
-"""The principal of a client certificate: its subject, changed by `ssl.principal.mapping.rules`."""
+"""Derives a principal from a client certificate's subject, according to `ssl.principal.mapping.rules`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 _SETTING: Final = "ssl.principal.mapping.rules"
 _RULE: Final = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)|)\s*(?:,\s*|$)")
 _GROUP: Final = re.compile(r"\\.|\$([1-9])")
-"""Of a replacement: an escaped character, or the first digit of a group."""
+"""Matches an escaped character or the first digit of a group reference in a replacement."""
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
@@ -35,14 +35,14 @@ _SPECIAL: Final = re.compile(r"""[,=+<>#;"\\]|^[ \r]+|[ \r]+$""")
 
 
 class Rule(NamedTuple):
-    """`pattern` None: the subject as it is."""
+    """A principal mapping rule. A `pattern` of None is the DEFAULT rule, which keeps the subject unchanged."""
 
     pattern: JavaPattern | None
     replacement: str = ""
     case: str = ""
 
     def apply(self, subject: str) -> str | None:
-        """None if the rule is about other subjects. Raises ValueError if the replacement is not valid."""
+        """Return the mapped name, or None if the rule does not match. Raises ValueError for an invalid replacement."""
         if self.pattern is None:
             return subject
         if not self.pattern.matches(subject):
@@ -52,7 +52,7 @@ class Rule(NamedTuple):
 
 
 def parse_rules(text: str) -> list[Rule]:
-    """`RULE:pattern/replacement/[LU]` and `DEFAULT`, separated by commas. Raises ConfigError."""
+    """Parse comma-separated rules of the form `RULE:pattern/replacement/[LU]` or `DEFAULT`. Raises ConfigError."""
     rules, position = [], 0
     while position < len(text):
         found = _RULE.match(text, position)
@@ -71,12 +71,12 @@ def parse_rules(text: str) -> list[Rule]:
 
 
 def _replacement(text: str, group_count: int) -> str:
-    """As in Kafka, `$2` is a text if the pattern has only one group."""
+    """Escape references to missing groups. As in Kafka, `$2` is literal text if the pattern has only one group."""
     return _GROUP.sub(lambda part: f"\\{part[0]}" if 0 < group_count < int(part[1] or 0) else part[0], text)
 
 
 def subject_text(name: x509.Name) -> str:
-    """The name as Java's X500Principal writes it (RFC 2253)."""
+    """Format a distinguished name as Java's X500Principal does (RFC 2253)."""
     return ",".join("+".join(map(_attribute_text, part)) for part in reversed(name.rdns))
 
 
@@ -86,21 +86,23 @@ def _attribute_text(attribute: x509.NameAttribute[str | bytes]) -> str:
     keyword = _KEYWORDS.get(attribute.oid.dotted_string)
     if keyword is None or isinstance(attribute.value, bytes):
         encoded = x509.Name([attribute]).public_bytes()
-        for _ in range(3):  # the name, its only part, and the attribute
+        for _ in range(3):  # strip the DER headers of the name, its only RDN, and the attribute
             encoded = encoded[_header_bytes(encoded) :]
-        value = encoded[_header_bytes(encoded) + encoded[1] :]  # after the type
+        value = encoded[_header_bytes(encoded) + encoded[1] :]  # skip the attribute type
         return f"{keyword or attribute.oid.dotted_string}=#{value.hex()}"
     escaped = _SPECIAL.sub(lambda found: "".join(f"\\{each}" for each in found[0]), attribute.value)
     return f"{keyword}={escaped}".replace("\0", r"\00")
 
 
 def _header_bytes(element: bytes) -> int:
-    """The size of the tag and the length of a DER element."""
+    """Return the size of a DER element's tag and length."""
     return 2 + (element[1] & 0x7F if element[1] & 0x80 else 0)
 
 
 def principal_of(certificate: bytes, rules: Sequence[Rule]) -> str | None:
-    """The principal of a certificate in DER; None if no rule applies to it, as Kafka then refuses the client."""
+    """Return the principal for a DER certificate, or None if no rule matches, in which case Kafka rejects
+    the client.
+    """
     from cryptography import x509
 
     subject = subject_text(x509.load_der_x509_certificate(certificate).subject)
@@ -110,6 +112,6 @@ def principal_of(certificate: bytes, rules: Sequence[Rule]) -> str | None:
                 return f"User:{name}"
         except ValueError as error:
             log.warning("%s: %s", _SETTING, error)
-            return None  # as in Kafka, later rules do not count
+            return None  # as in Kafka, later rules are not tried
     log.info("no rule of %s applies to the subject %r", _SETTING, subject)
     return None

@@ -17,7 +17,7 @@ _ROTATIONS: Final = (1, 2, 3, 5)
 
 
 def decrypt_rc2(key: bytes, iv: bytes, data: bytes) -> bytes:
-    """In CBC mode, with all bits of the key effective. The padding stays."""
+    """Decrypt RC2 in CBC mode, with all key bits effective. Padding is not removed."""
     subkeys, plain = _expand(key), bytearray()
     for start in range(0, len(data) - 7, 8):
         block = data[start : start + 8]

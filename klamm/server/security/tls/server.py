@@ -1,4 +1,4 @@
-"""The clients of a listener with TLS: a certificate is their identity, if they have one."""
+"""Authenticates the clients of a TLS listener by their certificates, if they present one."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 
 
 class CertificateServer:
-    """A `Server` in front of the one that serves requests."""
+    """A `Server` that sets each connection's principal from its certificate, and passes requests on to `server`."""
 
     def __init__(self, server: Server, mapping_rules: list[Rule]) -> None:
         self._server, self._rules = server, mapping_rules

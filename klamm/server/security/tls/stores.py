@@ -1,4 +1,4 @@
-"""Reads key stores and trust stores: PEM files and texts, PKCS #12, and Java's JKS and JCEKS."""
+"""Reads key stores and trust stores: PEM files or inline PEM, PKCS #12, and Java's JKS and JCEKS."""
 
 from __future__ import annotations
 
@@ -22,15 +22,16 @@ if TYPE_CHECKING:
 
 _KEY, _TRUST = "ssl.keystore", "ssl.truststore"
 _MARKS_OF_TRUST: Final = frozenset({"trusted_key_usage", "local_key_id"})
-"""Attributes in PKCS #12: Java's mark of a trusted certificate, and that of the certificate of a private key."""
+"""The PKCS #12 attributes with which Java marks a trusted certificate and a private key's certificate."""
 _JAVA_TRUST_STORE: Final = "javax.net.ssl.trustStore"
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class StoreSettings(NamedTuple):
-    """Those of one listener or client. `get` returns the value of a key, `name` the form in which it is set.
+    """The TLS settings of one listener or client.
 
-    `properties`: Java's system properties.
+    `get` returns a key's value, and `name` the full name under which it is set. `properties` are the Java system
+    properties.
     """
 
     get: Callable[[str], Any]
@@ -43,13 +44,13 @@ class StoreSettings(NamedTuple):
 
 
 def settings_of(config: BrokerConfig, listener: str) -> StoreSettings:
-    """The static ones of a listener."""
+    """Return a listener's static TLS settings."""
     settings = config.of_listener(listener)
     return StoreSettings(settings.get, settings.name, config.java_properties)
 
 
 def settings_of_client(texts: Mapping[str, str], properties: Mapping[str, str] = _NOTHING) -> StoreSettings:
-    """`texts`: the settings of a Kafka client, or the options of a login module."""
+    """Return the TLS settings in `texts`, which holds Kafka client settings or login module options."""
     keys = definitions(BROKER)
     return StoreSettings(
         lambda key: parse(keys[key], texts[key]) if key in texts else keys[key].default, str, properties
@@ -57,14 +58,14 @@ def settings_of_client(texts: Mapping[str, str], properties: Mapping[str, str] =
 
 
 class Identity(NamedTuple):
-    """A private key of `cryptography` with its certificates, its own one first."""
+    """A `cryptography` private key and its certificate chain, leaf first."""
 
     key: Any
     chain: list[x509.Certificate]
 
 
 def read_identity(settings: StoreSettings) -> Identity | None:
-    """None if no key store is set. Raises ConfigError."""
+    """Read the private key and its certificates, or return None if no key store is set. Raises ConfigError."""
     key_password, store_password = settings.text("ssl.key.password"), settings.text(f"{_KEY}.password")
     key, location = _text_or_location(settings, f"{_KEY}.key", f"{_KEY}.location")
     name = settings.name(f"{_KEY}.key" if key else f"{_KEY}.location")
@@ -92,7 +93,7 @@ def read_identity(settings: StoreSettings) -> Identity | None:
 
 
 def read_trusted(settings: StoreSettings) -> list[bytes] | None:
-    """The trusted certificates in DER; None if there is no trust store. Raises ConfigError."""
+    """Return the trusted certificates as DER, or None if there is no trust store. Raises ConfigError."""
     text, location = _text_or_location(settings, f"{_TRUST}.certificates", f"{_TRUST}.location")
     name = settings.name(f"{_TRUST}.certificates" if text else f"{_TRUST}.location")
     password, store_type = settings.get(f"{_TRUST}.password"), settings.text(f"{_TRUST}.type")
@@ -110,7 +111,7 @@ def read_trusted(settings: StoreSettings) -> list[bytes] | None:
             return [entry.chain[0] for entry in read_jks(data, password or None) if entry.chain]
         try:
             return _trusted_of_pkcs12(data, password)
-        except (KeyError, TypeError, AttributeError):  # asn1crypto parses a part when it is used
+        except (KeyError, TypeError, AttributeError):  # asn1crypto parses lazily
             raise ValueError("the file is damaged") from None
     except OSError as error:
         raise ConfigError(name, location, f"a readable file: {error.strerror}") from None
@@ -126,7 +127,7 @@ def _text_or_location(settings: StoreSettings, text_key: str, location_key: str)
 
 
 def _read(location: str, store: str, store_type: str | None) -> str | bytes:
-    """The text of a PEM file, or the bytes of another store. Raises OSError, ValueError."""
+    """Return the text of a PEM file, or the bytes of any other store. Raises OSError or ValueError."""
     data = Path(location).read_bytes()
     text = decode_leniently(data)
     if not data:
@@ -176,7 +177,7 @@ def _open_pkcs12(data: bytes, password: str | None) -> Any:
 
 
 def _safes(data: bytes) -> list[Any]:
-    """The parts of a PKCS #12 file, each with several entries."""
+    """Return the safes of a PKCS #12 file, each of which holds several entries."""
     from asn1crypto.pkcs12 import Pfx
 
     try:
@@ -186,7 +187,10 @@ def _safes(data: bytes) -> list[Any]:
 
 
 def _trusted_of_pkcs12(data: bytes, password: str | None) -> list[bytes]:
-    """As in Java: only marked certificates, and without the password only those that are not encrypted."""
+    """Return the trusted certificates.
+
+    As in Java, only marked ones count, and without a password only unencrypted ones.
+    """
     from asn1crypto.pkcs12 import SafeContents
 
     if password is not None:
