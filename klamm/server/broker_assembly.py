@@ -81,8 +81,8 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
         session_ms=config.int("broker.session.timeout.ms"),
         registration_timeout_ms=config.int("initial.broker.registration.timeout.ms"),
     )
-    ports = ReplicationDependencies(channels, broker.controller, lambda: lifecycle.broker_epoch)
-    broker.replicas = Replicas(config.node_id, broker.log_dirs, broker.settings, ports)
+    dependencies = ReplicationDependencies(channels, broker.controller, lambda: lifecycle.broker_epoch)
+    broker.replicas = Replicas(config.node_id, broker.log_dirs, broker.settings, dependencies)
     lifecycle.applied_offset = lambda: broker.replicas.applied_offset(metadata.current_offset)
     broker.version_limits = config.version_limits
     broker.is_lenient = config.bool("klamm.lenient")
@@ -135,13 +135,13 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
         )
         from klamm.coordinators.transactions.transaction_settings import transaction_settings
 
-        ports = CoordinatorDependencies(
+        dependencies = CoordinatorDependencies(
             lambda: partition_count(TRANSACTION_STATE_TOPIC, "transaction.state.log.num.partitions"),
             lambda: metadata.image,
             broker.producer_ids.next,
             lambda broker_id: brokers.open(broker_id, "klamm-node-markers", config.int("request.timeout.ms")),
         )
-        return TransactionCoordinator(transaction_settings(config), runtime, ports)
+        return TransactionCoordinator(transaction_settings(config), runtime, dependencies)
 
     def new_share_coordinator() -> ShareCoordinator:
         from klamm.coordinators.shares.share_coordinator import ShareCoordinator

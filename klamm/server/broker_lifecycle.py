@@ -93,20 +93,22 @@ class BrokerLifecycle:
 
     async def register(self, listeners: Sequence[Endpoint], rack: str | None = None) -> None:
         """Register this broker, still fenced. Raises KafkaError if the controller refuses it."""
-        row, self._registered = BrokerRegistrationRequest, (listeners, rack)
+        request_type, self._registered = BrokerRegistrationRequest, (listeners, rack)
         supported = dict(features.SUPPORTED)
         if any(directory.ignores_case for directory in self._log_dirs.online):
             supported[IGNORES_CASE] = VersionRange(0, 1)
-        request = row(
+        request = request_type(
             broker_id=self._metadata.storage.node_id,
             cluster_id=self._metadata.storage.cluster_id,
             incarnation_id=self._incarnation_id,
             listeners=[
-                row.Listener(name=e.name, host=e.host, port=e.port, security_protocol=e.security_protocol)
+                request_type.Listener(name=e.name, host=e.host, port=e.port, security_protocol=e.security_protocol)
                 for e in listeners
             ],
             features=[
-                row.Feature(name=name, min_supported_version=r.min_version, max_supported_version=r.max_version)
+                request_type.Feature(
+                    name=name, min_supported_version=r.min_version, max_supported_version=r.max_version
+                )
                 for name, r in supported.items()
             ],
             rack=rack,
@@ -252,6 +254,6 @@ class BrokerLifecycle:
         return response
 
     async def pause(self, delay_ms: float) -> None:
-        over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._clock.call_later(delay_ms, lambda: None if over.done() else over.set_result(None))
-        await over
+        elapsed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._clock.call_later(delay_ms, lambda: None if elapsed.done() else elapsed.set_result(None))
+        await elapsed

@@ -175,8 +175,8 @@ class ClusterClient:
         try:  # Encode to get the size for quotas, and to check that values fit their fields, which handlers assume.
             yield from encode_in_steps(request, parts, version)
         except ProtocolError as error:
-            is_text = isinstance(error.__context__, UnicodeEncodeError)  # JSON can contain a lone surrogate
-            reason = "the request has a string that is not valid Unicode" if is_text else str(error)
+            is_bad_unicode = isinstance(error.__context__, UnicodeEncodeError)  # JSON can contain a lone surrogate
+            reason = "the request has a string that is not valid Unicode" if is_bad_unicode else str(error)
             raise KafkaError(errors.INVALID_REQUEST, reason) from None
         yield
         context = RequestContext(api.key, version, self._client_id, "", "", connection_id=-1)

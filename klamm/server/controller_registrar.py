@@ -46,24 +46,29 @@ class ControllerRegistrar:
     def _check(self) -> None:
         """Register this controller if its current registration is not in the metadata and another one is active."""
         metadata = self._metadata
-        own = metadata.own_registration()
+        registration = metadata.own_registration()
         if self._is_closed or self._is_sending or metadata.is_active or metadata.controller_id < 0:
             return
-        if not metadata.image.features or metadata.image.cluster.controllers.get(own.controller_id) == own:
+        if (
+            not metadata.image.features
+            or metadata.image.cluster.controllers.get(registration.controller_id) == registration
+        ):
             return
         self._is_sending = True
-        row = ControllerRegistrationRequest
-        request = row(
-            controller_id=own.controller_id,
-            incarnation_id=own.incarnation_id,
+        request_type = ControllerRegistrationRequest
+        request = request_type(
+            controller_id=registration.controller_id,
+            incarnation_id=registration.incarnation_id,
             zk_migration_ready=False,
             listeners=[
-                row.Listener(name=e.name, host=e.host, port=e.port, security_protocol=e.security_protocol)
-                for e in own.listeners.values()
+                request_type.Listener(name=e.name, host=e.host, port=e.port, security_protocol=e.security_protocol)
+                for e in registration.listeners.values()
             ],
             features=[
-                row.Feature(name=name, min_supported_version=r.min_version, max_supported_version=r.max_version)
-                for name, r in own.features.items()
+                request_type.Feature(
+                    name=name, min_supported_version=r.min_version, max_supported_version=r.max_version
+                )
+                for name, r in registration.features.items()
             ],
         )
         self._controller.send(request).then(self._received)

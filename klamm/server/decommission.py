@@ -45,9 +45,9 @@ async def await_removal(broker: Broker, to_controllers: Channels) -> bool:
             if broker.clock.monotonic_ms() >= announced_ms + _ANNOUNCE_MS:
                 announced_ms = broker.clock.monotonic_ms()
                 _announce_leader(broker, marked, to_controllers, channels)
-            over = asyncio.Event()
-            broker.clock.call_later(_CHECK_MS, over.set)
-            await over.wait()
+            elapsed = asyncio.Event()
+            broker.clock.call_later(_CHECK_MS, elapsed.set)
+            await elapsed.wait()
     finally:
         for channel in channels.values():
             channel.close()

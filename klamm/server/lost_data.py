@@ -66,17 +66,17 @@ class LostData:
         self._log_dirs.disk.write_atomic(self._marker, b"")
         self._markers.append(self._marker)
 
-    def check(self, survey: DirectoryScan) -> None:
+    def check(self, scan: DirectoryScan) -> None:
         """Raise StorageError if starting would lose records. This needs the complete metadata, and writes nothing."""
         replicas = list(self._missing())  # this is all replicas, because no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
-            survey.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
-        present = survey.present
+            scan.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
+        present = scan.present
         missing = [replica for replica in replicas if replica.key not in present]
-        self._had_records = {r.key for r in missing if self._is_directory_gone(r) or survey.had_records(r.key)}
+        self._had_records = {r.key for r in missing if self._is_directory_gone(r) or scan.had_records(r.key)}
         if not self._markers:
-            self._check_case(survey)
-            self._check_metadata(survey)
+            self._check_case(scan)
+            self._check_metadata(scan)
         self._check_last_copies([replica for replica in missing if len(replica.partition.replicas) == 1])
 
     async def report(self, lifecycle: BrokerLifecycle) -> None:
@@ -187,16 +187,18 @@ class LostData:
             f"{way_back}. To go on with empty partitions, {self._how_to_accept()}"
         )
 
-    def _check_metadata(self, survey: DirectoryScan) -> None:
+    def _check_metadata(self, scan: DirectoryScan) -> None:
         """Refuse to start if partitions would be set aside as strays only because the metadata log has lost records."""
-        image, own = self._broker.metadata.image, self._metadata_log
-        unknown = [key for key in survey.present if key[0] not in image.topics.by_name]
+        image, metadata_log = self._broker.metadata.image, self._metadata_log
+        unknown = [key for key in scan.present if key[0] not in image.topics.by_name]
         if not unknown:
             return
         if not image.topics.by_id and self._node_id not in image.cluster.brokers:
             reason = "the metadata of the cluster is new"
-        elif self._broker.metadata.is_alone and own.log_end_offset < (synced := self._synced_metadata_offset()):
-            reason = f"{own.directory} ends at offset {own.log_end_offset} instead of {synced}"
+        elif self._broker.metadata.is_alone and metadata_log.log_end_offset < (
+            synced := self._synced_metadata_offset()
+        ):
+            reason = f"{metadata_log.directory} ends at offset {metadata_log.log_end_offset} instead of {synced}"
         else:
             return
         raise StorageError(
@@ -207,13 +209,13 @@ class LostData:
     def _synced_metadata_offset(self) -> int:
         return self._metadata_log.log_dir.read_checkpoint(checkpoint.RECOVERY_POINT).get((METADATA_TOPIC, 0), 0)
 
-    def _check_case(self, survey: DirectoryScan) -> None:
+    def _check_case(self, scan: DirectoryScan) -> None:
         """Refuse to start if a case-insensitive directory should hold partitions such as both `Pay-0` and `pay-0`.
 
         This happens when it was copied from a case-sensitive file system.
         """
         topics = self._broker.metadata.image.topics.by_name
-        for plan in survey.plans:
+        for plan in scan.plans:
             if not plan.directory.ignores_case:
                 continue
             seen: dict[TopicPartition, str] = {}

@@ -50,23 +50,23 @@ def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
     """
     if not counts:
         return
-    over: Reply[None] = Reply()
-    timer = broker.clock.call_later(WAIT_MS, partial(over.resolve, None))
+    finished: Reply[None] = Reply()
+    timer = broker.clock.call_later(WAIT_MS, partial(finished.resolve, None))
     active = broker.metadata.image.cluster.unfenced
-    asking = gather([broker.runtime.steps.begin(_ask(broker, broker_id, counts, over)) for broker_id in active])
-    if isinstance(asking, Reply):
-        asking.then(lambda _: over.resolve(None))
-        yield over
-    over.resolve(None)
+    polling = gather([broker.runtime.steps.begin(_ask(broker, broker_id, counts, finished)) for broker_id in active])
+    if isinstance(polling, Reply):
+        polling.then(lambda _: finished.resolve(None))
+        yield finished
+    finished.resolve(None)
     timer.cancel()
 
 
-def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], over: Reply[None]) -> Work[None]:
+def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], finished: Reply[None]) -> Work[None]:
     topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in counts]
     request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)
     channel = broker.brokers.open(broker_id, "klamm-node-new-topics", WAIT_MS)
-    over.then(lambda _: channel.close())
-    while not over.is_resolved:
+    finished.then(lambda _: channel.close())
+    while not finished.is_resolved:
         try:
             response = yield channel.send(request)
         except KafkaError:  # clients cannot reach this broker either

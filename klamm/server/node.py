@@ -314,11 +314,11 @@ class Node:
                 return None
             return registration.directory(node_id)
 
-        survey = log_dirs.survey(belongs)
-        lost.check(survey)
+        scan = log_dirs.survey(belongs)
+        lost.check(scan)
         self._is_writing = True
         log_dirs.format(self.broker.cluster_id, node_id)
-        loading = log_dirs.begin_load(survey, config_of, self._progress)
+        loading = log_dirs.begin_load(scan, config_of, self._progress)
         io = self._disk_io("klamm-recovery", loading.threads)
         try:
             if isinstance(loaded := self.runtime.steps.begin(loading.run(io)), Reply):

@@ -54,11 +54,11 @@ class StreamsTopics:
             return
         assert isinstance(result, CreateTopicsResponse)
         for topic in result.topics:
-            _, known = self._failures.pop(topic.name, (0, ""))
+            _, previous_reason = self._failures.pop(topic.name, (0, ""))
             if topic.error_code not in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 reason = topic.error_message or errors.info(topic.error_code).message
                 self._failures[topic.name] = until_ms, reason
-                if reason != known:  # log it only once, because every heartbeat retries
+                if reason != previous_reason:  # log it only once, because every heartbeat retries
                     log.warning("cannot create topic %s of a streams application: %s", topic.name, reason)
 
 

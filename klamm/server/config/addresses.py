@@ -45,9 +45,9 @@ def parse_voters(entries: Iterable[str]) -> dict[int, Address] | None:
     """Parse the `id@host:port` entries of controller.quorum.voters. Return None if any entry is invalid."""
     voters: dict[int, Address] = {}
     for entry in entries:
-        node_id, at, rest = entry.partition("@")
+        node_id, separator, rest = entry.partition("@")
         address = parse_address(rest)
-        if not at or address is None or re.fullmatch(r"[+-]?[0-9]+", node_id, re.ASCII) is None:
+        if not separator or address is None or re.fullmatch(r"[+-]?[0-9]+", node_id, re.ASCII) is None:
             return None
         voters[int(node_id)] = address
     return voters

@@ -71,8 +71,8 @@ def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: 
     """Validate a change. `after` has all settings of the resource after it, and `named` only those in the request."""
     check_dynamic_broker_settings(after, per_broker=bool(name))
     refuse_protection(broker.config.static, named)
-    of_all, own = (broker.metadata.image.config(BROKER_RESOURCE, one) for one in ("", str(broker.node_id)))
-    dynamic = (of_all, after) if name else (after, own)
+    cluster_defaults, own = (broker.metadata.image.config(BROKER_RESOURCE, one) for one in ("", str(broker.node_id)))
+    dynamic = (cluster_defaults, after) if name else (after, own)
     try:
         changed = broker.config.changed(*dynamic)
         before = broker.setting_texts()
@@ -83,7 +83,7 @@ def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: 
             check_listener_changes(broker, changed)
     except ConfigError as error:
         raise KafkaError(errors.INVALID_REQUEST, error.sent) from None
-    if reason := _refused_change(broker.config.layers({}, of_all, own), broker.config.layers({}, *dynamic)):
+    if reason := _refused_change(broker.config.layers({}, cluster_defaults, own), broker.config.layers({}, *dynamic)):
         exception = f"org.apache.kafka.common.config.ConfigException: {reason}"
         raise KafkaError(
             errors.INVALID_REQUEST, f"Invalid value {exception} for configuration Invalid dynamic configuration"

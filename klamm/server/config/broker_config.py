@@ -338,15 +338,15 @@ class _Loading:
         if advertised is not None and advertised.origin.layer == ENVIRONMENT and LISTENERS not in self.settings:
             is_only_advertised = True
             self.add(LISTENERS, listeners_for(advertised.text), advertised.origin)
-        given = self._texts()
-        for name, text in profiles.single_node(given).items():
-            origin = self.settings[name].origin if name in given else Origin(PROFILE, "single node")
+        texts = self._texts()
+        for name, text in profiles.single_node(texts).items():
+            origin = self.settings[name].origin if name in texts else Origin(PROFILE, "single node")
             self.add(name, text, origin)
             self.has_added_listener |= name == LISTENERS
         if host is not None or port is not None:
-            given = self._texts()
-            given.setdefault(LISTENERS, f"PLAINTEXT://{profiles.DEFAULT_HOST}:{profiles.DEFAULT_PORT}")
-            changed = with_address(given, host, port)
+            texts = self._texts()
+            texts.setdefault(LISTENERS, f"PLAINTEXT://{profiles.DEFAULT_HOST}:{profiles.DEFAULT_PORT}")
+            changed = with_address(texts, host, port)
             if is_only_advertised and host in ANY_HOST and port:
                 changed.pop(ADVERTISED, None)  # keep it: the user maps the advertised port to the bound one
             for name, text in changed.items():
@@ -361,18 +361,18 @@ class _Loading:
             return
         setting = self.settings[name]
         joined = ",".join(absolute(part.strip()) for part in self._given_paths[name].split(",") if part.strip())
-        meant, parts = split_list(setting.text), tuple(map(absolute, split_list(joined)))
-        if parts == meant or any(exists(f"{path}/meta.properties") for path in meant if path not in parts):
+        intended, parts = split_list(setting.text), tuple(map(absolute, split_list(joined)))
+        if parts == intended or any(exists(f"{path}/meta.properties") for path in intended if path not in parts):
             return
-        found = [path for path in parts if exists(f"{path}/meta.properties")]
-        if len(found) == len(parts):
+        formatted = [path for path in parts if exists(f"{path}/meta.properties")]
+        if len(formatted) == len(parts):
             self.add(name, Paths.of(*parts), setting.origin)
             self.warnings.append(
                 f"the data is in {' and '.join(parts)}, because an earlier version split the path {setting.text} at a "
                 "comma or space. klamm keeps using these directories. To join them, stop klamm, move the first one to "
                 "that path, and move the partition directories of the others into it"
             )
-        elif others := [path for path in found if path not in meant]:
+        elif others := [path for path in formatted if path not in intended]:
             self.warnings.append(
                 f"{others[0]} is not used. It may have data of an earlier version, which split the path {setting.text} "
                 "at a comma"

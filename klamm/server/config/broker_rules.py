@@ -234,7 +234,9 @@ def _warnings(config: BrokerConfig) -> Iterator[str]:
     selector = config.get("replica.selector.class")
     if selector is not None and selector not in _REPLICA_SELECTORS:
         yield f"replica.selector.class: {selector} is not available, and consumers read from the leader"
-    if (idle := unused(config.static)) is not None:
-        yield idle
-    own = {name: text for name, text in config.static.items() if config.origin(name).layer not in (PROFILE, DYNAMIC)}
-    yield from no_effect.warnings(own)
+    if (warning := unused(config.static)) is not None:
+        yield warning
+    user_settings = {
+        name: text for name, text in config.static.items() if config.origin(name).layer not in (PROFILE, DYNAMIC)
+    }
+    yield from no_effect.warnings(user_settings)

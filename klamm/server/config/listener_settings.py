@@ -108,8 +108,8 @@ def security_key(name: str) -> str | None:
 
 def ignored_forms(config: BrokerConfig) -> Iterator[str]:
     """Yield a warning for each TLS or SASL setting that is written in a form that Kafka does not read."""
-    given = {name: key for name in config.static if (key := security_key(name)) is not None}
-    if not given:
+    security_keys = {name: key for name in config.static if (key := security_key(name)) is not None}
+    if not security_keys:
         return
     listeners = config.listeners
     names = {*(each.name for each in listeners.broker), *listeners.controller_names, listeners.inter_broker}
@@ -121,13 +121,13 @@ def ignored_forms(config: BrokerConfig) -> Iterator[str]:
         for scope in scopes:
             if scope.protocol == "SASL_SSL" and not scope.mechanism and scope.name(CLIENT_AUTH) not in config.static:
                 yield f"{CLIENT_AUTH} does not apply to SASL_SSL, as in Kafka: set {scope.name(CLIENT_AUTH)} for that"
-    for name, key in sorted(given.items()):
+    for name, key in sorted(security_keys.items()):
         if (name == key and key not in _OF_MECHANISM) or any(name in scope.forms(key) for scope in scopes):
             continue
         forms = dict.fromkeys(form for scope in scopes if scope.protocol != "PLAINTEXT" for form in scope.forms(key))
         if any(scope.name(key) == name for scope in scopes):
-            right = " or ".join(form for form in forms if f".{OAUTHBEARER.lower()}." in form)
-            yield f"{name} applies here, but Kafka ignores it and accepts unsecured tokens: use {right}"
+            correct_forms = " or ".join(form for form in forms if f".{OAUTHBEARER.lower()}." in form)
+            yield f"{name} applies here, but Kafka ignores it and accepts unsecured tokens: use {correct_forms}"
         elif forms:
             yield f"{name} has no effect, as in Kafka: this node reads only {', '.join(forms)}"
         else:

@@ -70,8 +70,8 @@ def _without_effect(kind: Kind, names: Iterable[str]) -> Iterator[str]:
         effect = row_of(kind, name)
         if effect is not None and effect.state != EFFECTIVE:
             reasons.setdefault(effect.reason, []).append(name)
-    for reason, idle in reasons.items():
-        yield _sentence(idle, reason)
+    for reason, ineffective in reasons.items():
+        yield _sentence(ineffective, reason)
 
 
 def _sentence(names: Iterable[str], reason: str) -> str:

@@ -64,16 +64,16 @@ def refuse_unserved(settings: Mapping[str, Setting]) -> None:
 def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:
     """Yield each of a node's unparsed settings that must be rejected, with the reason."""
     authorizer = texts.get(CLASS_NAME, "").strip()
-    for name, result in _POLICIES.items():
+    for name, consequence in _POLICIES.items():
         if value := texts.get(name, "").strip():
-            yield Refusal(name, value, f"{_NO_CLASSES} {result}")
+            yield Refusal(name, value, f"{_NO_CLASSES} {consequence}")
     for listener in _listeners(texts):
         # On a plaintext listener without an authorizer, these classes would make no difference.
         if authorizer or listener.protocol in PROTECTED:
-            for name, available, result in _classes(listener):
+            for name, available, consequence in _classes(listener):
                 value = texts.get(name, "").strip()
                 if value and value.lower() not in map(str.lower, available):
-                    yield Refusal(name, value, f"{_NO_CLASSES} {result}")
+                    yield Refusal(name, value, f"{_NO_CLASSES} {consequence}")
     if authorizer not in ("", *ACL_AUTHORIZERS) and not is_open_by_default(texts):
         yield Refusal(CLASS_NAME, authorizer, f"the only available authorizer is {STANDARD_AUTHORIZER}")
     for provider in _entries(texts.get("config.providers", "")):

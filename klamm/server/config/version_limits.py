@@ -28,13 +28,13 @@ def version_limits(entries: Iterable[str]) -> dict[int, int]:
 
 
 def _of_release(entry: str) -> dict[int, int]:
-    found = re.fullmatch(r"(\d+\.\d+)(\.\d+)?", entry)
-    if found and found[1] == KAFKA_RELEASE:
+    match = re.fullmatch(r"(\d+\.\d+)(\.\d+)?", entry)
+    if match and match[1] == KAFKA_RELEASE:
         return {}
-    if not found or found[1] not in CHANGES:
+    if not match or match[1] not in CHANGES:
         expected = f"a release of Kafka from {next(iter(CHANGES))} to {KAFKA_RELEASE}, or a limit such as Fetch=11"
         raise ConfigError(SETTING, entry, expected)
-    return dict.fromkeys(apis.APIS, NOT_SERVED) | highest_versions(found[1])
+    return dict.fromkeys(apis.APIS, NOT_SERVED) | highest_versions(match[1])
 
 
 def _of_api(entry: str) -> dict[int, int]:

@@ -64,7 +64,7 @@ def fetch_response(
     """
     topics: list[Topic] = []
     name: str | bytes | None = None
-    lost: list[tuple[CachedPartition, Data]] = []
+    misdirected: list[tuple[CachedPartition, Data]] = []
     for want, data in results:
         if want.topic != name:
             name, rows = want.topic, [data]
@@ -78,10 +78,10 @@ def fetch_response(
             if client is not None and want.replica is not None:
                 want.replica.bytes_out += len(data.records)
         elif data.error_code and data.error_code in _WRONG_BROKER:
-            lost.append((want, data))
+            misdirected.append((want, data))
     response = FetchResponse(session_id=session_id, responses=topics)
-    if lost and version >= _LEADERS_SINCE:
-        _name_leaders(response, lost, image, client)
+    if misdirected and version >= _LEADERS_SINCE:
+        _name_leaders(response, misdirected, image, client)
     return response
 
 

@@ -193,8 +193,8 @@ class FetchSessions:
                 else:
                     want.update(requested)
             yield
-        for gone in in_parts(_forgotten(request, by_id), _PART):
-            for key in gone:
+        for forgotten_keys in in_parts(_forgotten(request, by_id), _PART):
+            for key in forgotten_keys:
                 wants.pop(key, None)
             yield
         return fetch

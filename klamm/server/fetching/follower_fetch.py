@@ -218,24 +218,26 @@ class _FollowerFetch:
         end = log.log_end_offset
         limit = max(min(want.max_bytes, left), 0)
         is_copied = self._context.is_encrypted
-        found = log.read(want.fetch_offset, limit, min_one=is_first, max_offset=end, copied=is_copied).data
-        if found and self._request.min_bytes > 1:
-            self._is_full = self._is_full or _has_more(log, want.fetch_offset, len(found))
-        if found and replica_id not in partition.isr:
-            found = self._throttle(partition, found)
+        batches = log.read(want.fetch_offset, limit, min_one=is_first, max_offset=end, copied=is_copied).data
+        if batches and self._request.min_bytes > 1:
+            self._is_full = self._is_full or _has_more(log, want.fetch_offset, len(batches))
+        if batches and replica_id not in partition.isr:
+            batches = self._throttle(partition, batches)
         if is_arrival:
             partition.follower_fetched(replica_id, want.fetch_offset, want.follower_log_start, end, self._epoch)
-        return _data(want, log, found)
+        return _data(want, log, batches)
 
-    def _throttle(self, partition: Partition, found: bytes | bytearray | memoryview) -> bytes | bytearray | memoryview:
+    def _throttle(
+        self, partition: Partition, batches: bytes | bytearray | memoryview
+    ) -> bytes | bytearray | memoryview:
         """Apply `leader.replication.throttled.*`: return no records while the rate exceeds the limit."""
         quota = self._broker.replicas.leader_quota
         if not quota.is_throttled(partition.topic, partition.index):
-            return found
+            return batches
         if quota.is_exceeded():
             return b""
-        self._throttled_bytes += len(found)
-        return found
+        self._throttled_bytes += len(batches)
+        return batches
 
     def _find(self, want: FollowerPartition) -> Partition:
         replicas = self._broker.replicas
@@ -250,7 +252,7 @@ def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
     return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
 
 
-def _data(want: FollowerPartition, log: PartitionLog, found: bytes | bytearray | memoryview) -> Data:
+def _data(want: FollowerPartition, log: PartitionLog, batches: bytes | bytearray | memoryview) -> Data:
     return Data(
         partition_index=want.index,
         error_code=errors.NONE,
@@ -258,5 +260,5 @@ def _data(want: FollowerPartition, log: PartitionLog, found: bytes | bytearray |
         last_stable_offset=log.last_stable_offset,
         log_start_offset=log.log_start_offset,
         aborted_transactions=None,
-        records=found,
+        records=batches,
     )

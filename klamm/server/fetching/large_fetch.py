@@ -74,16 +74,16 @@ def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]
     is_enough = False
     wants = list(reading.fetch.wants.values())
     marks: list[int] = []
-    found: list[tuple[CachedPartition, Data]] = []
+    present: list[tuple[CachedPartition, Data]] = []
     absent: dict[int, list[tuple[CachedPartition, Data]]] = {code: [] for code in _ABSENT}
     reading.begin()
     for part in in_parts(wants, _PART):
         is_enough |= reading.read(part)
         marks += _marks(part)
         for row in reading.results:
-            absent.get(row[1].error_code, found).append(row)
+            absent.get(row[1].error_code, present).append(row)
         yield
-    reading.results = found + [row for code in _ABSENT for row in absent[code]]
+    reading.results = present + [row for code in _ABSENT for row in absent[code]]
     return is_enough, wants, marks
 
 

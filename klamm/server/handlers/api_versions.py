@@ -97,8 +97,8 @@ def _versions(api: Api, high: int, controller: Mapping[int, tuple[int, int]] | N
     low = _PRODUCE_LOW if api.key == apis.PRODUCE else api.low
     if controller is None or not api.forwardable:
         return low, high
-    its_low, its_high = controller.get(api.key, (0, -1))
-    return max(low, its_low), min(high, its_high)
+    controller_low, controller_high = controller.get(api.key, (0, -1))
+    return max(low, controller_low), min(high, controller_high)
 
 
 def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, left_out: str | None) -> None:

@@ -49,7 +49,7 @@ _DESCRIBED = frozenset((*KINDS, BROKER_LOGGER_RESOURCE))
 
 def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequest) -> Work[DescribeConfigsResponse]:
     image = broker.metadata.image
-    shapes = _Shapes(broker, image, request, context.api_version)
+    encoder = _Shapes(broker, image, request, context.api_version)
     for part in in_parts(request.resources, _RESOURCES_PER_STEP):
         if any(requested.resource_type not in _DESCRIBED for requested in part):
             raise KafkaError(errors.INVALID_REQUEST)
@@ -68,7 +68,7 @@ def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequ
         if not len(results) % _RESOURCES_PER_STEP:
             yield
         try:
-            configs: Any = yield from shapes.configs(requested)
+            configs: Any = yield from encoder.configs(requested)
             result.configs = configs
         except KafkaError as error:
             result.error_code = error.code
@@ -95,12 +95,12 @@ class _Shapes:
         kind, names = requested.resource_type, requested.configuration_keys
         if kind != TOPIC_RESOURCE or (names and len(names) > _KEYS_MAX):
             return (yield from self._encode(requested))
-        own = self._image.config(kind, requested.resource_name)
-        key = tuple(names or ()), *sorted(own.items())
-        known = self._known.get(key)
-        if known is None:
-            known = self._known[key] = yield from self._encode(requested)
-        return known
+        overrides = self._image.config(kind, requested.resource_name)
+        key = tuple(names or ()), *sorted(overrides.items())
+        encoded = self._known.get(key)
+        if encoded is None:
+            encoded = self._known[key] = yield from self._encode(requested)
+        return encoded
 
     def _encode(self, requested: Requested) -> Work[EncodedElements]:
         names: set[str] = set()
@@ -108,16 +108,16 @@ class _Shapes:
             names.update(part)
             yield
         kind = KINDS.get(requested.resource_type)
-        found = EncodedElements()
+        encoded = EncodedElements()
         for entry in _describe(self._broker, self._image, requested, names):
-            shaped = _shape(entry, self._request.include_synonyms)
-            shaped.documentation = "" if kind is None else None  # it is empty, not null, for loggers
+            row = _shape(entry, self._request.include_synonyms)
+            row.documentation = "" if kind is None else None  # it is empty, not null, for loggers
             if self._request.include_documentation and kind is not None:
-                shaped.documentation = documentation_of(kind, entry.name)
-            found.add(1, encode_struct(DescribeConfigsResponse, shaped, self._version))
-        found.join()
+                row.documentation = documentation_of(kind, entry.name)
+            encoded.add(1, encode_struct(DescribeConfigsResponse, row, self._version))
+        encoded.join()
         yield
-        return found
+        return encoded
 
 
 def _check(broker: Broker, image: MetadataImage, requested: Requested) -> None:
@@ -161,7 +161,7 @@ def _loggers(names: set[str]) -> list[ConfigEntry]:
 
 
 def _shape(entry: ConfigEntry, include_synonyms: bool) -> Entry:
-    shaped = Entry(
+    row = Entry(
         name=entry.name,
         value=entry.value,
         read_only=entry.read_only,
@@ -170,7 +170,7 @@ def _shape(entry: ConfigEntry, include_synonyms: bool) -> Entry:
         config_type=entry.type,
     )
     if include_synonyms:
-        shaped.synonyms = [
+        row.synonyms = [
             Entry.DescribeConfigsSynonym(name=s.name, value=s.value, source=s.source) for s in entry.synonyms
         ]
-    return shaped
+    return row

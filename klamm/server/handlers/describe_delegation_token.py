@@ -37,9 +37,9 @@ def handle(
     for token in broker.metadata.image.delegation_tokens.values():
         if pace.is_over():
             yield
-        people = {token.owner, token.requester, *token.renewers}
-        if (owners is None or not owners.isdisjoint(people)) and (
-            context.principal in people
+        principals = {token.owner, token.requester, *token.renewers}
+        if (owners is None or not owners.isdisjoint(principals)) and (
+            context.principal in principals
             or is_allowed(broker, context, Operation.DESCRIBE, ResourceType.DELEGATION_TOKEN, token.token_id)
             or is_allowed(broker, context, Operation.DESCRIBE_TOKENS, ResourceType.USER, token.owner)
         ):

@@ -44,9 +44,9 @@ def handle(
 
 def _producers(broker: Broker, topic: str, index: int) -> Work[list[Result.ProducerState]]:
     producers = broker.replicas.readable(topic, index).log.producers.producers
-    found: list[Result.ProducerState] = []
+    states: list[Result.ProducerState] = []
     for part in in_parts(list(producers.values()), _PRODUCERS_PER_STEP):
-        found += [
+        states += [
             Result.ProducerState(
                 producer_id=entry.producer_id,
                 producer_epoch=entry.producer_epoch,
@@ -59,4 +59,4 @@ def _producers(broker: Broker, topic: str, index: int) -> Work[list[Result.Produ
         ]
         if len(part) == _PRODUCERS_PER_STEP:
             yield
-    return found
+    return states

@@ -57,8 +57,8 @@ def handle(
         topic = by_name.get(name)
         first, start = start, 0
         if topic is None:
-            known = invalid_name_reason(name) is None
-            code = errors.UNKNOWN_TOPIC_OR_PARTITION if known else errors.INVALID_TOPIC_EXCEPTION
+            is_valid_name = invalid_name_reason(name) is None
+            code = errors.UNKNOWN_TOPIC_OR_PARTITION if is_valid_name else errors.INVALID_TOPIC_EXCEPTION
             response.topics.append(
                 Topic(error_code=code, name=name, partitions=[], topic_authorized_operations=authorized.TOPIC)
             )

@@ -46,8 +46,8 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
         is_forwarded=True,
     )
     policies = (broker.policies or NO_POLICIES)._replace(faults=None, observers=()).of(client)
-    known = counted_header(broker, client, apis.CONTROLLER, header.body)
-    call = Call(broker, known, policies, len(frame), header.correlation_id, is_forwarded=True)
+    request_header = counted_header(broker, client, apis.CONTROLLER, header.body)
+    call = Call(broker, request_header, policies, len(frame), header.correlation_id, is_forwarded=True)
     response = yield from call.respond(call.handle(frame))
     if _is_from_no_leader(response):
         raise KafkaError(errors.NOT_CONTROLLER)

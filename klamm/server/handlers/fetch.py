@@ -151,12 +151,12 @@ class _Reading:
                     is_urgent = True
                     continue
                 end = log.last_stable_offset if is_committed else log.high_watermark
-                found = EMPTY if want.fetch_offset == end else self._read_log(log, want, end)
+                fetched = EMPTY if want.fetch_offset == end else self._read_log(log, want, end)
             except Exception as error:  # as in Kafka, the other partitions are still read
                 results.append((want, _failed(replica, want, error)))
                 is_urgent = True
                 continue
-            if found is EMPTY:
+            if fetched is EMPTY:
                 if (
                     incremental
                     and log.high_watermark == want.high_watermark
@@ -167,7 +167,7 @@ class _Reading:
                     results.append((want, _IDLE))
                     self._has_idle = True
                     continue
-            results.append((want, _data(want, log, found, is_committed)))
+            results.append((want, _data(want, log, fetched, is_committed)))
         if absent:  # Kafka checks topic ids before partitions
             results += sorted(absent, key=lambda row: row[1].error_code != errors.UNKNOWN_TOPIC_ID)
         self.results = results
@@ -178,7 +178,7 @@ class _Reading:
         size = self._size
         left = max(0, self._max_bytes - size) if size else self._max_bytes
         limit = want.max_bytes if want.max_bytes < left else left
-        found = log.read(
+        fetched = log.read(
             want.fetch_offset,
             limit if limit > 0 else 0,
             min_one=not size,
@@ -189,8 +189,8 @@ class _Reading:
         )
         if limit < 0:
             raise KafkaError(errors.UNKNOWN_SERVER_ERROR, f"cannot read {limit} bytes")
-        self._size = size + len(found.data)
-        return found
+        self._size = size + len(fetched.data)
+        return fetched
 
     def _not_found(self, want: CachedPartition, code: int) -> Data:
         if want.replica is not None:
@@ -246,9 +246,9 @@ class _Reading:
         fetch, context = self.fetch, self._context
         session = fetch.session
         if self._has_idle:
-            for at, (want, data) in enumerate(self.results):
+            for position, (want, data) in enumerate(self.results):
                 if data is _IDLE and want.replica is not None:
-                    self.results[at] = want, _data(want, want.replica.log, EMPTY, self._request.isolation_level)
+                    self.results[position] = want, _data(want, want.replica.log, EMPTY, self._request.isolation_level)
         if session is not None and len(wants := session.wants) > 1:
             for want, data in self.results:
                 if data.records and (key := (want.topic, want.index)) in wants:
@@ -304,11 +304,12 @@ class _Reading:
             self.reply.resolve(encoded)
 
 
-def _data(want: CachedPartition, log: PartitionLog, found: FetchData, isolation_level: int) -> Data:
+def _data(want: CachedPartition, log: PartitionLog, fetched: FetchData, isolation_level: int) -> Data:
     aborted: list[Data.AbortedTransaction] | None = [] if isolation_level else None
-    if found.aborted:
+    if fetched.aborted:
         aborted = [
-            Data.AbortedTransaction(producer_id=txn.producer_id, first_offset=txn.first_offset) for txn in found.aborted
+            Data.AbortedTransaction(producer_id=txn.producer_id, first_offset=txn.first_offset)
+            for txn in fetched.aborted
         ]
     return Data(
         partition_index=want.index,
@@ -317,7 +318,7 @@ def _data(want: CachedPartition, log: PartitionLog, found: FetchData, isolation_
         last_stable_offset=log.last_stable_offset,
         log_start_offset=log.log_start_offset,
         aborted_transactions=aborted,
-        records=found.data,
+        records=fetched.data,
     )
 
 

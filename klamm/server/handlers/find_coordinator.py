@@ -48,36 +48,39 @@ def handle(broker: Broker, context: RequestContext, request: FindCoordinatorRequ
         image = yield from broker.topics.create([topic], waits=broker.is_lenient)
     if _is_opening(broker, image, topic):
         yield broker.replicas.applied()
-    found = _find_all(broker, image, context, request.key_type, topic, keys)
-    if context.lookups is not None and found:
-        context.lookups.found_coordinator(context, found[0].node_id)
-    return _answer(context, found)
+    coordinators = _find_all(broker, image, context, request.key_type, topic, keys)
+    if context.lookups is not None and coordinators:
+        context.lookups.found_coordinator(context, coordinators[0].node_id)
+    return _answer(context, coordinators)
 
 
 def _is_opening(broker: Broker, image: MetadataImage, topic: str) -> bool:
     """Return whether the metadata makes this broker the leader of a partition that it has not opened yet."""
     partitions = _partitions_of(image, topic).items()
-    return any(one.leader == broker.node_id and not broker.replicas.leads(topic, index) for index, one in partitions)
+    return any(
+        partition.leader == broker.node_id and not broker.replicas.leads(topic, index)
+        for index, partition in partitions
+    )
 
 
 def _find_all(
     broker: Broker, image: MetadataImage, context: RequestContext, key_type: int, topic: str, keys: list[str]
 ) -> list[Coordinator]:
     partitions = _partitions_of(image, topic)
-    found = []
+    coordinators = []
     for key in keys:
         if key_type == _SHARE and not _SHARE_KEY.fullmatch(key):
-            found.append(_none(key, errors.INVALID_REQUEST))
+            coordinators.append(_none(key, errors.INVALID_REQUEST))
         elif not partitions:
-            found.append(_none(key, errors.COORDINATOR_NOT_AVAILABLE))
+            coordinators.append(_none(key, errors.COORDINATOR_NOT_AVAILABLE))
         else:
             # Ask the coordinator, because a key keeps its partition even if the topic gets more partitions.
             if key_type == _SHARE:
                 index = partition_for(key, len(partitions))
             else:
                 index = (broker.groups if key_type == _GROUP else broker.transactions).partition_for(key)
-            found.append(_leader(image, context, partitions.get(index), key))
-    return found
+            coordinators.append(_leader(image, context, partitions.get(index), key))
+    return coordinators
 
 
 def _partitions_of(image: MetadataImage, topic: str) -> Mapping[int, PartitionRegistration]:
@@ -98,11 +101,17 @@ def _none(key: str, code: int, message: str = "") -> Coordinator:
     return Coordinator(key=key, node_id=-1, host="", port=-1, error_code=code, error_message=message)
 
 
-def _answer(context: RequestContext, found: list[Coordinator]) -> FindCoordinatorResponse:
+def _answer(context: RequestContext, coordinators: list[Coordinator]) -> FindCoordinatorResponse:
     if context.api_version >= _BATCH_SINCE:
-        return FindCoordinatorResponse(coordinators=found)
-    one = found[0]
-    message = (one.error_message or errors.info(one.error_code).message) if one.error_code else "NONE"
+        return FindCoordinatorResponse(coordinators=coordinators)
+    coordinator = coordinators[0]
+    message = (
+        (coordinator.error_message or errors.info(coordinator.error_code).message) if coordinator.error_code else "NONE"
+    )
     return FindCoordinatorResponse(
-        error_code=one.error_code, error_message=message, node_id=one.node_id, host=one.host, port=one.port
+        error_code=coordinator.error_code,
+        error_message=message,
+        node_id=coordinator.node_id,
+        host=coordinator.host,
+        port=coordinator.port,
     )

@@ -31,17 +31,17 @@ def handle(
     if any(kind not in _ALL for kind in types):
         raise KafkaError(errors.UNSUPPORTED_VERSION)
     image = broker.metadata.image
-    found: list[tuple[int, str]] = []
+    resources: list[tuple[int, str]] = []
     for kind in types:
         if kind == TOPIC_RESOURCE:
-            found += [(kind, name) for name in image.topics.by_name]
+            resources += [(kind, name) for name in image.topics.by_name]
         elif kind in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE):
-            found += [(kind, str(broker_id)) for broker_id in image.cluster.brokers]
+            resources += [(kind, str(broker_id)) for broker_id in image.cluster.brokers]
         else:
-            found += [(kind, name) for resource, name in image.configs if resource == kind]
+            resources += [(kind, name) for resource, name in image.configs if resource == kind]
     row = ListConfigResourcesResponse.ConfigResource
     response = ListConfigResourcesResponse(error_code=errors.NONE, config_resources=[])
-    for part in in_parts(found, _RESOURCES_PER_STEP):
+    for part in in_parts(resources, _RESOURCES_PER_STEP):
         if response.config_resources:
             yield
         response.config_resources += [row(resource_name=name, resource_type=kind) for kind, name in part]

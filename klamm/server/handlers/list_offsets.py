@@ -43,9 +43,9 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
             if pace.is_over():
                 yield
             results = topics.setdefault(topic.name, {})
-            if (twice := results.get(query.partition_index)) is not None:
-                twice.timestamp = twice.offset = twice.leader_epoch = -1
-                twice.error_code = errors.INVALID_REQUEST
+            if (duplicate := results.get(query.partition_index)) is not None:
+                duplicate.timestamp = duplicate.offset = duplicate.leader_epoch = -1
+                duplicate.error_code = errors.INVALID_REQUEST
                 continue
             result = results[query.partition_index] = Result(partition_index=query.partition_index, error_code=0)
             try:
@@ -54,10 +54,10 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
                 epoch = query.current_leader_epoch
                 partition = _replica(broker, request, topic.name, query.partition_index, epoch)
                 end = _visible_end(partition, request)
-                found = _look_up(partition, query.timestamp, end, context.api_version, broker.is_lenient)
-                result.timestamp, result.offset = found[:2]
+                located = _look_up(partition, query.timestamp, end, context.api_version, broker.is_lenient)
+                result.timestamp, result.offset = located[:2]
                 if context.api_version >= 4:
-                    result.leader_epoch = found[2]
+                    result.leader_epoch = located[2]
             except KafkaError as error:
                 result.error_code = error.code
     return ListOffsetsResponse(
@@ -99,16 +99,16 @@ def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_leni
         return -1, log.log_start_offset, log.epochs.epoch_for(log.log_start_offset)
     if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
         return -1, -1, -1
-    found = (
+    match = (
         timestamps.max_timestamp(log)
         if timestamp == MAX_TIMESTAMP
         else timestamps.offset_for_timestamp(log, timestamp, goes_on=is_lenient)
     )
-    if found is None or found.offset >= end:
-        if found is not None and is_behind:
+    if match is None or match.offset >= end:
+        if match is not None and is_behind:
             raise _not_available(version)
         return -1, -1, -1
-    return found.timestamp, found.offset, found.leader_epoch
+    return match.timestamp, match.offset, match.leader_epoch
 
 
 def _not_available(version: int) -> KafkaError:

@@ -72,15 +72,15 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
                 yield from served(broker, {name: 1 for name in missing if name in image.topics.by_name})
     # If any topic is requested by id, names are ignored. Each topic appears once in the response.
     requested = [a for a in requested if a.topic_id != ZERO] or requested
-    found: dict[tuple[str | None, bytes], TopicImage | Topic] = {}
-    for number, one in enumerate(requested, 1):
-        topic = _find(image, one, cases)
-        found[topic.name, topic.topic_id] = topic
+    topics: dict[tuple[str | None, bytes], TopicImage | Topic] = {}
+    for number, entry in enumerate(requested, 1):
+        topic = _find(image, entry, cases)
+        topics[topic.name, topic.topic_id] = topic
         if number % TOPICS_PER_STEP == 0:
             yield
     if context.lookups is not None:
-        context.lookups.found_topics(context, found.values())
-    return (yield from _respond(broker, context, request, image, found.values()))
+        context.lookups.found_topics(context, topics.values())
+    return (yield from _respond(broker, context, request, image, topics.values()))
 
 
 def _to_create(image: MetadataImage, requested: list[RequestedTopic]) -> Work[list[str]]:
@@ -100,14 +100,14 @@ def _respond(
     context: RequestContext,
     request: MetadataRequest,
     image: MetadataImage,
-    found: Collection[TopicImage | Topic],
+    requested: Collection[TopicImage | Topic],
 ) -> Work[MetadataResponse]:
     cluster, version, listener = image.cluster, context.api_version, context.listener_name
     if broker.is_lenient and request.topics and broker.replicas.is_behind(image):
-        yield from broker.replicas.leading(image, (topic for topic in found if isinstance(topic, TopicImage)))
+        yield from broker.replicas.leading(image, (topic for topic in requested if isinstance(topic, TopicImage)))
     operations = request.include_topic_authorized_operations
     topics: list[Any] = []  # each is a Topic or an encoded Topic
-    for number, topic in enumerate(found, 1):
+    for number, topic in enumerate(requested, 1):
         if isinstance(topic, TopicImage):
             cached = broker.encoded_topics.get((topic.name, version, listener, operations))
             if cached is not None and cached[0] is topic and cached[1] is cluster:

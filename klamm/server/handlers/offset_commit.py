@@ -37,16 +37,16 @@ def handle(
 
 def _identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
     """Fill in each topic's name and id. Return False if the request is large or has a partition that does not exist."""
-    room = _PARTITIONS_AT_ONCE
+    budget = _PARTITIONS_AT_ONCE
     for requested in request.topics:
-        found = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
-        room -= len(requested.partitions)
-        if found is None or room < 0 or not requested.partitions:
+        topic = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
+        budget -= len(requested.partitions)
+        if topic is None or budget < 0 or not requested.partitions:
             return False
         for partition in requested.partitions:
-            if partition.partition_index not in found.partitions:
+            if partition.partition_index not in topic.partitions:
                 return False
-        requested.name, requested.topic_id = found.name, found.topic_id
+        requested.name, requested.topic_id = topic.name, topic.topic_id
     return True
 
 
@@ -68,18 +68,18 @@ def commit_existing(
     refused: dict[tuple[str, bytes], ResponseTopic] = {}
     accepted: list[RequestedTopic] = []
     for number, requested in enumerate(request.topics, 1):
-        found = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
+        topic = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
         failed = yield from _failed(
-            requested, found, errors.UNKNOWN_TOPIC_ID if by_id else errors.UNKNOWN_TOPIC_OR_PARTITION
+            requested, topic, errors.UNKNOWN_TOPIC_ID if by_id else errors.UNKNOWN_TOPIC_OR_PARTITION
         )
-        if failed.partitions or found is None:
-            same = refused.setdefault((failed.name, failed.topic_id), failed)
-            if same is not failed:
-                same.partitions += failed.partitions
-        if found is not None:
-            partitions = [p for p in requested.partitions if p.partition_index in found.partitions]
+        if failed.partitions or topic is None:
+            earlier = refused.setdefault((failed.name, failed.topic_id), failed)
+            if earlier is not failed:
+                earlier.partitions += failed.partitions
+        if topic is not None:
+            partitions = [p for p in requested.partitions if p.partition_index in topic.partitions]
             if partitions:
-                accepted.append(RequestedTopic(name=found.name, topic_id=found.topic_id, partitions=partitions))
+                accepted.append(RequestedTopic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
         if number % TOPICS_PER_STEP == 0:
             yield
     if not accepted and request.topics:
@@ -89,10 +89,10 @@ def commit_existing(
     return _merged(response, list(refused.values()))
 
 
-def _failed(requested: RequestedTopic, found: TopicImage | None, unknown_code: int) -> Work[ResponseTopic]:
+def _failed(requested: RequestedTopic, topic: TopicImage | None, unknown_code: int) -> Work[ResponseTopic]:
     """Return error entries for the requested partitions of one topic that do not exist."""
-    known = () if found is None else found.partitions
-    code = unknown_code if found is None else errors.UNKNOWN_TOPIC_OR_PARTITION
+    known = () if topic is None else topic.partitions
+    code = unknown_code if topic is None else errors.UNKNOWN_TOPIC_OR_PARTITION
     partitions = []
     for part in in_parts(requested.partitions, PARTITIONS_PER_STEP):
         partitions += [
@@ -102,7 +102,7 @@ def _failed(requested: RequestedTopic, found: TopicImage | None, unknown_code: i
         ]
         if len(part) == PARTITIONS_PER_STEP:
             yield
-    name = requested.name if found is None else found.name
+    name = requested.name if topic is None else topic.name
     return ResponseTopic(name=name, topic_id=requested.topic_id, partitions=partitions)
 
 

@@ -19,8 +19,8 @@ def handle(
     refused: list[ResponseTopic] = []
     accepted: list[RequestedTopic] = []
     for requested in request.topics:
-        found = topics.by_name.get(requested.name)
-        known = () if found is None else found.partitions
+        topic = topics.by_name.get(requested.name)
+        known = () if topic is None else topic.partitions
         missing = [p.partition_index for p in requested.partitions if p.partition_index not in known]
         if missing:
             partition, code = ResponseTopic.OffsetDeleteResponsePartition, errors.UNKNOWN_TOPIC_OR_PARTITION

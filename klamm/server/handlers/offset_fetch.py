@@ -41,7 +41,7 @@ def handle(broker: Broker, context: RequestContext, request: OffsetFetchRequest)
         elif version >= _GROUPS_SINCE:
             yield from _find_ids(topics, group)
     # Start all lookups before waiting for any, because each may have to wait for earlier commits.
-    begun = [
+    lookups = [
         broker.groups.offsets(
             OffsetReader(group.group_id, group.member_id, group.member_epoch),
             None if group.topics is None else [t.name for t in group.topics],
@@ -50,8 +50,8 @@ def handle(broker: Broker, context: RequestContext, request: OffsetFetchRequest)
         for group in requested
     ]
     groups = []
-    for number, answer in enumerate(begun):
-        offsets = (yield answer) if isinstance(answer, Reply) else answer
+    for number, lookup in enumerate(lookups):
+        offsets = (yield lookup) if isinstance(lookup, Reply) else lookup
         response = yield from fetched(requested[number], offsets)
         if version >= _TOPIC_IDS_SINCE and not response.error_code:
             if requested[number].topics is None:
@@ -78,11 +78,11 @@ def _find_names(topics: TopicsImage, group: RequestedGroup) -> Work[list[Topic]]
     known, unknown = [], []
     for part in in_parts(group.topics or (), TOPICS_PER_STEP):
         for topic in part:
-            found = topics.by_id.get(topic.topic_id)
-            if found is None:
+            topic_image = topics.by_id.get(topic.topic_id)
+            if topic_image is None:
                 unknown.append((yield from _unknown(topic)))
             else:
-                topic.name = found.name
+                topic.name = topic_image.name
                 known.append(topic)
         if len(part) == TOPICS_PER_STEP:
             yield
@@ -102,13 +102,13 @@ def _unknown(topic: RequestedTopic) -> Work[Topic]:
 
 def _add_ids(topics: TopicsImage, group: Group) -> None:
     """Fill in topic ids in a response with all of a group's offsets. Deleted topics have no id and are left out."""
-    found = []
+    existing = []
     for topic in group.topics:
         known = topics.by_name.get(topic.name)
         if known is not None:
             topic.topic_id = known.topic_id
-            found.append(topic)
-    group.topics = found
+            existing.append(topic)
+    group.topics = existing
 
 
 def _one_group(request: OffsetFetchRequest) -> RequestedGroup:

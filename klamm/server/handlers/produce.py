@@ -67,33 +67,33 @@ def _in_steps(
     broker: Broker, context: RequestContext, request: ProduceRequest
 ) -> Work[ProduceResponse | Reply[Message | None] | None]:
     version, acks = context.api_version, request.acks
-    named: dict[tuple[str, bytes], dict[int, Requested]] = {}
+    by_topic: dict[tuple[str, bytes], dict[int, Requested]] = {}
     """The partitions by topic, without duplicates. If a partition is listed twice, its last records win."""
     attributes = set()
     producers: set[tuple[int, int]] = set()
     """The (id, epoch) of the producers of transactional batches."""
-    looked_at, appended_to = Pace(256), Pace(8)
+    scan_pace, append_pace = Pace(256), Pace(8)
     for topic in request.topic_data:
-        partitions = named.setdefault((topic.name, topic.topic_id), {})
+        partitions = by_topic.setdefault((topic.name, topic.topic_id), {})
         for data in topic.partition_data:
             partitions[data.index] = data
             bits = _attributes(data.records)
             attributes.add(bits)
             if bits & records.TRANSACTIONAL and data.records is not None:
                 producers.add(records.HEADER.unpack_from(data.records)[9:11])
-            if looked_at.is_over():
+            if scan_pace.is_over():
                 yield
     refused = _refused_as_a_whole(version, request.transactional_id, attributes)
     if not refused and len(producers) > 1:
-        why = "Transactional records contained more than one producer ID"
-        return _respond(acks, _all_failed(request, errors.INVALID_PRODUCER_ID_MAPPING, why), broker, context)
+        message = "Transactional records contained more than one producer ID"
+        return _respond(acks, _all_failed(request, errors.INVALID_PRODUCER_ID_MAPPING, message), broker, context)
     if refused:
         return _respond(acks, _all_failed(request, refused), broker, context)
     now_ms = broker.kafka_clock.time_ms()
     transaction = None if request.transactional_id is None else (request.transactional_id, _operation(version))
     waiting: PendingProduce | None = None
     topics: list[Topic] = []
-    for (name, topic_id), partitions in named.items():
+    for (name, topic_id), partitions in by_topic.items():
         results: list[Result] = []
         for data in partitions.values():
             result = Result(index=data.index, error_code=0, base_offset=-1)
@@ -103,7 +103,7 @@ def _in_steps(
                 if waiting is None:
                     waiting = _pending(broker, context, acks, topics)
                 waiting.add(result, *waits)
-            if appended_to.is_over():
+            if append_pace.is_over():
                 broker.replicas.read_done()
                 yield
         if results:
@@ -175,45 +175,51 @@ def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | Non
     has_id = version >= _IDS_SINCE
     if transactional or topics != 2 or not (has_id or 0 < name_size < 128):
         return None
-    at = body_at + (25 if has_id else 9 + name_size)
-    start = bytes(frame[body_at + 7 : at])
-    count = frame[at - 1] - 1
+    position = body_at + (25 if has_id else 9 + name_size)
+    response_start = bytes(frame[body_at + 7 : position])
+    count = frame[position - 1] - 1
     if not 0 < count < 127:
         return None
     batches = {}
     for _ in range(count):
-        index, size, more = _PARTITION(frame, at)
+        index, size, more = _PARTITION(frame, position)
         if size < 128:
-            at += 5
+            position += 5
         elif more < 128:
-            at, size = at + 6, size - 128 + (more << 7)
-        elif frame[at + 6] < 128:
-            at, size = at + 7, size - 128 + (more - 128 << 7) + (frame[at + 6] << 14)
+            position, size = position + 6, size - 128 + (more << 7)
+        elif frame[position + 6] < 128:
+            position, size = position + 7, size - 128 + (more - 128 << 7) + (frame[position + 6] << 14)
         else:
             return None
-        end = at + size - 1
+        end = position + size - 1
         if size <= records.HEADER_SIZE or frame[end] or index in batches:
             return None
-        batches[index], at = frame[at:end], end + 1
-    if at + 2 != len(frame) or frame[at] or frame[at + 1]:  # neither the topic nor the request has tagged fields
+        batches[index], position = frame[position:end], end + 1
+    if (
+        position + 2 != len(frame) or frame[position] or frame[position + 1]
+    ):  # neither the topic nor the request has tagged fields
         return None
-    return start[1:17] if has_id else start[2:-1].decode(), start, acks, timeout_ms, batches
+    return response_start[1:17] if has_id else response_start[2:-1].decode(), response_start, acks, timeout_ms, batches
 
 
 def _read_old(frame: memoryview, body_at: int) -> Small | None:
     transactional, acks, timeout_ms, topics, name_size = _OLD_HEAD(frame, body_at)
     if transactional != -1 or topics != 1 or name_size < 0:
         return None
-    at = body_at + 18 + name_size
-    start = bytes(frame[body_at + 8 : at])
+    position = body_at + 18 + name_size
+    response_start = bytes(frame[body_at + 8 : position])
     batches = {}
-    for _ in range(int.from_bytes(start[-4:])):
-        index, size = _OLD_PARTITION(frame, at)
+    for _ in range(int.from_bytes(response_start[-4:])):
+        index, size = _OLD_PARTITION(frame, position)
         if size < records.HEADER_SIZE or index in batches:
             return None
-        at += 8 + size
-        batches[index] = frame[at - size : at]
-    return (start[6:-4].decode(), start, acks, timeout_ms, batches) if batches and at == len(frame) else None
+        position += 8 + size
+        batches[index] = frame[position - size : position]
+    return (
+        (response_start[6:-4].decode(), response_start, acks, timeout_ms, batches)
+        if batches and position == len(frame)
+        else None
+    )
 
 
 def handle_small(
@@ -249,19 +255,23 @@ def _respond_to_small(
 ) -> ProduceResponse | Reply[Message | None] | None:
     """Build the response to a small request that has an error or has to wait."""
     topic, _, acks, timeout_ms, _ = small
-    named = Topic(partition_responses=[])
+    topic_response = Topic(partition_responses=[])
     if isinstance(topic, bytes):
-        named.topic_id = topic
+        topic_response.topic_id = topic
     else:
-        named.name = topic
+        topic_response.name = topic
     waiting: PendingProduce | None = None
     for index, partition, outcome in outcomes:
         result = Result(index=index, error_code=0, base_offset=-1)
-        named.partition_responses.append(result)
+        topic_response.partition_responses.append(result)
         if (waits := _settle(result, partition, outcome, acks)) is not None:
-            waiting = waiting or _pending(broker, context, acks, [named])
+            waiting = waiting or _pending(broker, context, acks, [topic_response])
             waiting.add(result, *waits)
-    return _respond(acks, [named], broker, context) if waiting is None else waiting.begin(broker.clock, timeout_ms)
+    return (
+        _respond(acks, [topic_response], broker, context)
+        if waiting is None
+        else waiting.begin(broker.clock, timeout_ms)
+    )
 
 
 def _append(

@@ -24,9 +24,9 @@ def handle(
     session = shares.sessions.continued(member, epoch)
     results = acknowledge(shares, member, request)
 
-    def response(found: list[Acknowledged]) -> ShareAcknowledgeResponse:
+    def response(outcomes: list[Acknowledged]) -> ShareAcknowledgeResponse:
         topics: dict[bytes, Topic] = {}
-        for (topic_id, index), result in zip(results, found, strict=True):
+        for (topic_id, index), result in zip(results, outcomes, strict=True):
             row = Topic.PartitionData(
                 partition_index=index,
                 error_code=result.code,

@@ -44,11 +44,11 @@ def handle(
     response: Reply[ShareFetchResponse] = Reply()
 
     def respond(fetched: Results) -> None:
-        def finish(found: list[Acknowledged] | Exception) -> None:
-            if isinstance(found, Exception):
-                response.resolve(found)
+        def finish(outcomes: list[Acknowledged] | Exception) -> None:
+            if isinstance(outcomes, Exception):
+                response.resolve(outcomes)
                 return
-            by_partition = dict(zip(acknowledged, found, strict=True))
+            by_partition = dict(zip(acknowledged, outcomes, strict=True))
             new = _new(session) if is_fetch else ()
             response.resolve(_response(broker, context, session, fetched, by_partition, new))
 
@@ -78,10 +78,10 @@ def _remove_refused(broker: Broker, context: RequestContext, session: ShareSessi
     by_id = broker.metadata.image.topics.by_id
     names = {topic_id: by_id[topic_id].name for topic_id, _ in session.partitions if topic_id in by_id}
     refused = set(denied_topics(broker, context, Operation.READ, list(names.values())))
-    found = [key for key in session.partitions if names.get(key[0]) in refused]
-    for key in found:
+    denied = [key for key in session.partitions if names.get(key[0]) in refused]
+    for key in denied:
         del session.partitions[key]
-    return dict.fromkeys(found, KafkaError(errors.TOPIC_AUTHORIZATION_FAILED))
+    return dict.fromkeys(denied, KafkaError(errors.TOPIC_AUTHORIZATION_FAILED))
 
 
 def _check(request: ShareFetchRequest) -> None:
@@ -131,7 +131,7 @@ def _new(session: ShareSession) -> list[PartitionId]:
     return new
 
 
-def _row(index: int, found: Fetched | KafkaError | None, acknowledged: Acknowledged) -> Data:
+def _row(index: int, fetched: Fetched | KafkaError | None, acknowledged: Acknowledged) -> Data:
     row = Data(
         partition_index=index,
         error_code=errors.NONE,
@@ -141,12 +141,14 @@ def _row(index: int, found: Fetched | KafkaError | None, acknowledged: Acknowled
         records=b"",
         acquired_records=[],
     )
-    if isinstance(found, KafkaError):
-        row.error_code = found.code  # Kafka sends no message
-    elif found is not None:
-        row.records = found.records
+    if isinstance(fetched, KafkaError):
+        row.error_code = fetched.code  # Kafka sends no message
+    elif fetched is not None:
+        row.records = fetched.records
         row.acquired_records = [
-            Data.AcquiredRecords(first_offset=one.first, last_offset=one.last, delivery_count=one.delivery_count)
-            for one in found.acquired
+            Data.AcquiredRecords(
+                first_offset=acquired.first, last_offset=acquired.last, delivery_count=acquired.delivery_count
+            )
+            for acquired in fetched.acquired
         ]
     return row

@@ -42,11 +42,13 @@ def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroup
         internal = (*part.repartition_source_topics, *part.state_changelog_topics)
         names.update(dict.fromkeys((*part.source_topics, *part.repartition_sink_topics)))
         names.update(dict.fromkeys(topic.name for topic in internal))
-    if found := [name for name in names if name in INTERNAL_TOPICS]:
-        message = f"Use of Kafka internal topics {','.join(found)} in a Kafka Streams topology is prohibited."
+    if rejected := [name for name in names if name in INTERNAL_TOPICS]:
+        message = f"Use of Kafka internal topics {','.join(rejected)} in a Kafka Streams topology is prohibited."
         raise KafkaError(errors.STREAMS_INVALID_TOPOLOGY, message)
-    if found := [name for name in names if invalid_name_reason(name)]:
-        raise KafkaError(errors.STREAMS_INVALID_TOPOLOGY, f"Topic names {','.join(found)} are not valid topic names.")
+    if rejected := [name for name in names if invalid_name_reason(name)]:
+        raise KafkaError(
+            errors.STREAMS_INVALID_TOPOLOGY, f"Topic names {','.join(rejected)} are not valid topic names."
+        )
     if denied_topics(broker, context, Operation.DESCRIBE, names):
         raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED)
 

@@ -36,7 +36,7 @@ def handle(broker: Broker, context: RequestContext, request: TxnOffsetCommitRequ
     version = context.api_version
     if not request.topics:
         return TxnOffsetCommitResponse(topics=[])
-    same: OffsetCommitRequest = yield from _as_offset_commit(request)
+    offset_commit: OffsetCommitRequest = yield from _as_offset_commit(request)
 
     def commit(accepted: OffsetCommitRequest) -> Work[OffsetCommitResponse]:
         code = yield from _verify(broker, version, request)
@@ -47,7 +47,7 @@ def handle(broker: Broker, context: RequestContext, request: TxnOffsetCommitRequ
         committing = broker.groups.commit_in_transaction(version, accepted, prepared, producer)
         return (yield committing) if isinstance(committing, Reply) else committing
 
-    response = yield from commit_existing(broker, same, version >= _TOPIC_IDS_SINCE, commit)
+    response = yield from commit_existing(broker, offset_commit, version >= _TOPIC_IDS_SINCE, commit)
     return (yield from _response(version, response))
 
 
@@ -60,8 +60,8 @@ def _verify(broker: Broker, version: int, request: TxnOffsetCommitRequest) -> Wo
     except KafkaError as error:
         return coordinator_error(error.code)
     producer = request.producer_id, request.producer_epoch, NO_SEQUENCE
-    asked = broker.verification.verify(partition, request.transactional_id, producer, _operation(version))
-    return errors.NONE if asked is None else coordinator_error((yield asked))
+    verification = broker.verification.verify(partition, request.transactional_id, producer, _operation(version))
+    return errors.NONE if verification is None else coordinator_error((yield verification))
 
 
 def _operation(version: int) -> Operation:

@@ -110,8 +110,8 @@ def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
         return False
     if pending_key == apis.SHARE_FETCH or version < 7:
         return True
-    at = body_at + (17 if version < 15 else 13)  # where the session id and epoch are
-    return not any(frame[at : at + 4]) or frame[at + 4 : at + 8] != b"\xff\xff\xff\xff"
+    session_at = body_at + (17 if version < 15 else 13)  # where the session id and epoch are
+    return not any(frame[session_at : session_at + 4]) or frame[session_at + 4 : session_at + 8] != b"\xff\xff\xff\xff"
 
 
 class Connection(Stream):

@@ -123,11 +123,11 @@ class ControllerChannel:
 
     def channel(self, endpoint: VoterEndpoint) -> Channel:
         """Return the channel to `endpoint`, replacing the current one if the address has changed."""
-        known = self._channel
-        if known is not None and _leads_to(known, endpoint):
-            return known
-        if known is not None:
-            known.close()
+        current = self._channel
+        if current is not None and _leads_to(current, endpoint):
+            return current
+        if current is not None:
+            current.close()
         self._channel = Channel(
             self._channels,
             endpoint.host,

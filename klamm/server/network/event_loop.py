@@ -14,10 +14,10 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
         import uvloop
     except ImportError:
         OPENED.may_map = False
-        own = asyncio.new_event_loop()
+        asyncio_loop = asyncio.new_event_loop()
         # By default asyncio reads `time.monotonic`, which a test can freeze, and fires timers early by up to that
         # clock's resolution.
-        vars(own).update(time=real_time.monotonic, _clock_resolution=real_time.RESOLUTION_S)
-        return own
+        vars(asyncio_loop).update(time=real_time.monotonic, _clock_resolution=real_time.RESOLUTION_S)
+        return asyncio_loop
     loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()
     return loop

@@ -201,9 +201,9 @@ class Listener:
 
     def shrink(self, count: int) -> None:
         """Close the connections with the longest idle time until `count` are open."""
-        is_open = [connection for connection in self._connections.values() if connection.is_open]
-        is_open.sort(key=lambda connection: connection.active_s)
-        for connection in is_open[: max(len(is_open) - count, 0)]:
+        open_connections = [connection for connection in self._connections.values() if connection.is_open]
+        open_connections.sort(key=lambda connection: connection.active_s)
+        for connection in open_connections[: max(len(open_connections) - count, 0)]:
             log.info("connection from %s closed: max.connections reached", connection.client_host)
             connection.abort()
 

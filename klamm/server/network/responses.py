@@ -108,11 +108,11 @@ def _joined(parts: list[RecordBytes]) -> Encoded:
     """Join runs of small parts into single chunks, and leave large parts uncopied."""
     chunks: Encoded = []
     begin = 0
-    for at in compress(count(), map(_COPY_BELOW_BYTES.__le__, map(len, parts))):  # the indexes of the large parts
-        if begin < at:
-            chunks.append(b"".join(parts[begin:at]))
-        chunks.append(parts[at])
-        begin = at + 1
+    for index in compress(count(), map(_COPY_BELOW_BYTES.__le__, map(len, parts))):  # the indexes of the large parts
+        if begin < index:
+            chunks.append(b"".join(parts[begin:index]))
+        chunks.append(parts[index])
+        begin = index + 1
     if begin < len(parts):
         chunks.append(b"".join(parts[begin:]))
     return chunks

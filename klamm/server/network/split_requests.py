@@ -49,12 +49,12 @@ def _join(
         elements = list(dict.fromkeys(elements))
     results = EncodedElements()
     whole: Any = None
-    for at in range(0, len(elements), ELEMENTS_PER_STEP):
+    for start in range(0, len(elements), ELEMENTS_PER_STEP):
         if not is_wanted():
             return None
-        portion = copy.copy(request)
-        setattr(portion, split.elements, elements[at : at + ELEMENTS_PER_STEP])
-        response: Any = yield from completed(handle(portion))
+        chunk = copy.copy(request)
+        setattr(chunk, split.elements, elements[start : start + ELEMENTS_PER_STEP])
+        response: Any = yield from completed(handle(chunk))
         if getattr(response, "error_code", 0):
             return response
         rows = getattr(response, split.results)

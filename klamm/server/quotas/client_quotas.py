@@ -99,15 +99,15 @@ class MetadataQuotas:
         return round(max(waits))
 
     def fetch_bytes_max(self, context: RequestContext) -> float:
-        found = limit_of(self._limits(), CONSUMER, context.principal.partition(":")[2], context.client_id or "")
-        if found is None or self._is_lenient:
+        quota = limit_of(self._limits(), CONSUMER, context.principal.partition(":")[2], context.client_id or "")
+        if quota is None or self._is_lenient:
             return math.inf
-        return found[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
+        return quota[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
 
     def _withhold(self, user: str, client_id: str, response: Any) -> None:
         """Remove the records from a throttled fetch response and do not count them, as Kafka does."""
-        if (found := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
-            self._rates[CONSUMER, found[0]].take_back(_fetched_bytes(response))
+        if (quota := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
+            self._rates[CONSUMER, quota[0]].take_back(_fetched_bytes(response))
         for topic in getattr(response, "responses", ()):
             for partition in topic.partitions:
                 partition.records = b""
@@ -115,10 +115,10 @@ class MetadataQuotas:
     def _excess_ms(
         self, key: str, user: str, client_id: str, amount: float, wait_max_ms: float = float("inf")
     ) -> float:
-        found = limit_of(self._limits(), key, user, client_id)
-        if found is None:
+        quota = limit_of(self._limits(), key, user, client_id)
+        if quota is None:
             return 0.0
-        client, limit = found
+        client, limit = quota
         now_ms = self._clock.monotonic_ms()
         rate = self._rates.get((key, client))
         if rate is None:
@@ -131,10 +131,10 @@ class MetadataQuotas:
     def admit(
         self, context: RequestContext, usage: Usage, request: Message, topics: TopicsImage, default_count: int
     ) -> tuple[Message, Sequence[Any]]:
-        found = limit_of(self._limits(), MUTATIONS, context.principal.partition(":")[2], context.client_id or "")
-        if found is None:
+        quota = limit_of(self._limits(), MUTATIONS, context.principal.partition(":")[2], context.client_id or "")
+        if quota is None:
             return request, ()
-        client, limit = found
+        client, limit = quota
         if len(self._buckets) >= _RATES_KEPT:
             self._buckets.clear()
         bucket = self._buckets.setdefault(client, TokenBucket())

@@ -119,11 +119,11 @@ class ConnectionQuotas:
         """Resolve host names in the overrides. As in Kafka, an override applies to the name's first current address."""
         for name, count in names.items():
             try:
-                found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+                addresses = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError) as error:
                 log.warning("max.connections.per.ip.overrides: %s is not known: %s", name, error)
             else:
-                self._overrides[canonical(str(found[0][4][0]))] = count
+                self._overrides[canonical(str(addresses[0][4][0]))] = count
 
     # -- listeners --
 

@@ -55,12 +55,12 @@ class ReplicationQuota:
         return str(index) in partitions or "*" in partitions
 
     def _of_this_broker(self, topic: str) -> frozenset[str]:
-        found = set()
+        indexes = set()
         for text in self._throttled(topic):
             index, _, broker = text.strip().partition(":")
             if index == "*" or broker == self._node_id:
-                found.add(index)
-        return frozenset(found)
+                indexes.add(index)
+        return frozenset(indexes)
 
     def record(self, size_bytes: int) -> None:
         """Count bytes of throttled replicas."""

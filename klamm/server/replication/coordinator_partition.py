@@ -24,10 +24,10 @@ class LocalCoordinatorPartition:
 
     def append(self, batch: bytes) -> tuple[int, int]:
         """Append one batch and return its first and last offset. Raises KafkaError."""
-        own = bytearray(batch)
-        if native.IS_ON and (offsets := native.c.append_own(self._partition, own, RealFile)) is not None:
+        buffer = bytearray(batch)
+        if native.IS_ON and (offsets := native.c.append_own(self._partition, buffer, RealFile)) is not None:
             return offsets
-        appended = self._partition.append(memoryview(own), self._clock.time_ms(), origin=validation.COORDINATOR)
+        appended = self._partition.append(memoryview(buffer), self._clock.time_ms(), origin=validation.COORDINATOR)
         self._partition.wake_followers()  # this append may come from a timer, not from a read event
         return appended.base_offset, appended.last_offset
 

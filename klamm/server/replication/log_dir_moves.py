@@ -93,15 +93,15 @@ class LogDirMoves:
             return errors.KAFKA_STORAGE_ERROR
         if path in self._log_dirs.cordoned:
             return errors.INVALID_REPLICA_ASSIGNMENT
-        known = self._moves.get(key)
-        if known is not None and known.future.log_dir is not target:
+        ongoing = self._moves.get(key)
+        if ongoing is not None and ongoing.future.log_dir is not target:
             self.forget(topic, index)
-            known = None
+            ongoing = None
         current = self._log_dirs.get(topic, index)
         if topic_id is None or current is None:
             self._requested[key] = self._log_dirs.directory_ids[target.path]
             return errors.REPLICA_NOT_AVAILABLE
-        if current.log_dir is target or known is not None:
+        if current.log_dir is target or ongoing is not None:
             return errors.NONE
         return self._begin(key, topic_id, current, target)
 
@@ -133,10 +133,10 @@ class LogDirMoves:
     def check_directory(self, topic: str, index: int, directory_id: bytes) -> bool:
         """Confirm a reported move if the metadata now has its target. Return whether such a move is in progress."""
         key = topic, index
-        known = self._moves.get(key)
-        if known is None or key not in self._assigned:
+        move = self._moves.get(key)
+        if move is None or key not in self._assigned:
             return False
-        if known.directory_id == directory_id:
+        if move.directory_id == directory_id:
             self._confirmed.setdefault(key, 0)
             self._continue(0)
         return True
@@ -155,10 +155,10 @@ class LogDirMoves:
     def futures(self) -> list[tuple[PartitionLog, int]]:
         """Return each future replica with its offset lag."""
         futures = []
-        for key, known in self._moves.items():
+        for key, move in self._moves.items():
             current = self._log_dirs.get(*key)
-            end = known.future.log_end_offset if current is None else current.log_end_offset
-            futures.append((known.future, end - known.future.log_end_offset))
+            end = move.future.log_end_offset if current is None else current.log_end_offset
+            futures.append((move.future, end - move.future.log_end_offset))
         return futures
 
     def close(self) -> None:
@@ -177,13 +177,13 @@ class LogDirMoves:
         self._timer = None
         delay_ms = _CAUGHT_UP_MS
         for key in list(self._moves):
-            known = self._moves[key]
+            move = self._moves[key]
             current = self._log_dirs.get(*key)
-            if current is None or current.topic_id != known.topic_id or known.future.log_dir.failure is not None:
+            if current is None or current.topic_id != move.topic_id or move.future.log_dir.failure is not None:
                 self.forget(*key)
                 continue
             try:
-                if self._move_some(key, known, current):
+                if self._move_some(key, move, current):
                     delay_ms = 0
                     break  # one at a time, so that the first moves finish early
             except FileInUse:
@@ -193,9 +193,9 @@ class LogDirMoves:
                 self.forget(*key)
         self._continue(delay_ms)
 
-    def _move_some(self, key: TopicPartition, known: Move, current: PartitionLog) -> bool:
+    def _move_some(self, key: TopicPartition, move: Move, current: PartitionLog) -> bool:
         """Copy a chunk, or take the next step of the move. Returns whether there is more to copy."""
-        future = known.future
+        future = move.future
         if future.has_pending_writes:
             return False
         if self._quota.is_exceeded():
@@ -208,18 +208,18 @@ class LogDirMoves:
             # Sync while the controller handles the report, so that little is left to sync at the end.
             future.flush()
             self._assigned.add(key)
-            self._assign(known.topic_id, key[1], known.directory_id)
+            self._assign(move.topic_id, key[1], move.directory_id)
         elif key in self._confirmed and not future.flushing.is_running:
             if current.has_pending_writes and self._confirmed[key] < _BUSY_CHECKS_MAX:
                 self._confirmed[key] += 1
             else:
-                self._end(key, known, current)
+                self._end(key, move, current)
         return False
 
-    def _end(self, key: TopicPartition, known: Move, current: PartitionLog) -> None:
+    def _end(self, key: TopicPartition, move: Move, current: PartitionLog) -> None:
         if current.has_pending_writes:
-            self._quota.record(future_log.catch_up(current, known.future, _CHUNK_BYTES))
-        replaced = future_log.take_place(self._log_dirs, current, known.future)
+            self._quota.record(future_log.catch_up(current, move.future, _CHUNK_BYTES))
+        replaced = future_log.take_place(self._log_dirs, current, move.future)
         del self._moves[key]
         self._assigned.discard(key)
         del self._confirmed[key]

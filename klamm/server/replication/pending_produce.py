@@ -68,7 +68,8 @@ def refuse(result: Result, error: KafkaError, partition: Partition | None) -> No
     elif isinstance(error, InvalidRecords) and partition is not None:
         result.error_message, rows = error.in_response(f"{partition.topic}-{partition.index}")
         result.record_errors = [
-            Result.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=why) for index, why in rows
+            Result.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=message)
+            for index, message in rows
         ]
 
 

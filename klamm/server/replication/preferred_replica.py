@@ -23,8 +23,8 @@ def preferred_replica(
     if replication is None or image is None or not rack_id:
         return NO_PREFERENCE
     brokers = image.cluster.brokers
-    own = brokers.get(partition.leader_id)
-    if own is not None and own.rack == rack_id:
+    leader = brokers.get(partition.leader_id)
+    if leader is not None and leader.rack == rack_id:
         return NO_PREFERENCE
     best, best_rank = NO_PREFERENCE, (-1, float("-inf"))
     for replica_id, follower in replication.followers.items():

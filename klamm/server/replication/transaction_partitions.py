@@ -106,18 +106,18 @@ class TransactionPartitions:
         coordinator = self._coordinator(transactional_id)
         if coordinator is None:
             return _resolved(errors.COORDINATOR_NOT_AVAILABLE)
-        found = coordinator.unsent.get(transactional_id)
-        if found is not None and (found.producer, found.operation) != (producer, operation):
-            if found.producer[1] > producer[1]:
+        queued = coordinator.unsent.get(transactional_id)
+        if queued is not None and (queued.producer, queued.operation) != (producer, operation):
+            if queued.producer[1] > producer[1]:
                 return _resolved(errors.INVALID_PRODUCER_EPOCH)
             # As in Kafka, the same epoch means that the producer is retrying, so the older query gets a retriable
             # error.
-            is_fenced = found.producer[1] < producer[1]
-            found.fail(errors.INVALID_PRODUCER_EPOCH if is_fenced else errors.NETWORK_EXCEPTION)
-            found = None
-        if found is None:
-            found = coordinator.unsent[transactional_id] = _Transaction(producer, operation)
-        reply = found.partitions.setdefault(partition, Reply())
+            is_fenced = queued.producer[1] < producer[1]
+            queued.fail(errors.INVALID_PRODUCER_EPOCH if is_fenced else errors.NETWORK_EXCEPTION)
+            queued = None
+        if queued is None:
+            queued = coordinator.unsent[transactional_id] = _Transaction(producer, operation)
+        reply = queued.partitions.setdefault(partition, Reply())
         if not coordinator.is_busy:
             coordinator.is_busy = True
             self._channels.clock.call_soon(lambda: self._send(coordinator))
@@ -136,31 +136,33 @@ class TransactionPartitions:
         leader_id = topic.partitions[partition_for(transactional_id, len(topic.partitions))].leader
         if leader_id < 0 or self._channels.endpoint(leader_id) is None:
             return None
-        found = self._coordinators.get(leader_id)
-        if found is None:
+        coordinator = self._coordinators.get(leader_id)
+        if coordinator is None:
             channel = self._channels.open(leader_id, _CLIENT_ID, self._request_timeout_ms)
-            found = self._coordinators[leader_id] = _Coordinator(channel)
-        return found
+            coordinator = self._coordinators[leader_id] = _Coordinator(channel)
+        return coordinator
 
     def _send(self, coordinator: _Coordinator) -> None:
         sent, coordinator.unsent = coordinator.unsent, {}
         coordinator.is_busy = bool(sent)
         if sent:
-            request = AddPartitionsToTxnRequest(transactions=[found.row(name) for name, found in sent.items()])
+            request = AddPartitionsToTxnRequest(
+                transactions=[transaction.row(name) for name, transaction in sent.items()]
+            )
             coordinator.channel.send(request).then(lambda result: self._responded(coordinator, sent, result))
 
     def _responded(self, coordinator: _Coordinator, sent: _Transactions, result: Message | Exception) -> None:
         code = _code_of_all(result)
         if code:
-            for found in sent.values():
-                found.fail(code)
+            for transaction in sent.values():
+                transaction.fail(code)
         else:
             assert isinstance(result, AddPartitionsToTxnResponse)
             for row in result.results_by_transaction:
                 if row.transactional_id in sent:
                     _resolve(sent[row.transactional_id], row)
-            for found in sent.values():
-                found.fail(errors.NETWORK_EXCEPTION)  # fails only the partitions missing from the response
+            for transaction in sent.values():
+                transaction.fail(errors.NETWORK_EXCEPTION)  # fails only the partitions missing from the response
         self._send(coordinator)
 
 
@@ -183,14 +185,14 @@ def _code_of_all(result: Message | Exception) -> int:
     return errors.INVALID_TXN_STATE if is_refused else result.error_code
 
 
-def _resolve(found: _Transaction, row: AddPartitionsToTxnResponse.AddPartitionsToTxnResult) -> None:
+def _resolve(transaction: _Transaction, row: AddPartitionsToTxnResponse.AddPartitionsToTxnResult) -> None:
     for topic in row.topic_results:
         for result in topic.results_by_partition:
             code = result.partition_error_code
             if code == errors.PRODUCER_FENCED:
                 code = errors.INVALID_PRODUCER_EPOCH  # the code that producers expect
-            elif code == errors.TRANSACTION_ABORTABLE and found.operation is Operation.VERIFY:
+            elif code == errors.TRANSACTION_ABORTABLE and transaction.operation is Operation.VERIFY:
                 code = errors.INVALID_TXN_STATE
-            reply = found.partitions.get((topic.name, result.partition_index))
+            reply = transaction.partitions.get((topic.name, result.partition_index))
             if reply is not None:
                 reply.resolve(code)

@@ -97,22 +97,22 @@ class TransactionVerification:
         """
         producer_id, epoch, sequence = producer
         adds = operation is Operation.ADD
-        found = partition.log.producers.begin_verification(
+        state = partition.log.producers.begin_verification(
             producer_id, epoch, sequence, self._runtime.kafka_clock.time_ms(), begins_at_zero=adds
         )
-        if found is None or found.verified_epoch == epoch:
+        if state is None or state.verified_epoch == epoch:
             return None
         if not adds and not self._settings.broker(self._replicas.image or EMPTY, _ENABLE):
-            found.verified_epoch = epoch
+            state.verified_epoch = epoch
             return None
 
         def confirmed(code: int) -> int:
             if code == errors.NONE:
-                found.verified_epoch = epoch
+                state.verified_epoch = epoch
             return code
 
-        place = (partition.topic, partition.index)
-        return self._partitions.ask(transactional_id, (producer_id, epoch), place, operation).map(confirmed)
+        topic_partition = (partition.topic, partition.index)
+        return self._partitions.ask(transactional_id, (producer_id, epoch), topic_partition, operation).map(confirmed)
 
     def produce(
         self,

@@ -121,8 +121,8 @@ class AclIndex:
         resource_type: int,
     ) -> Iterator[tuple[str, bool]]:
         """Yield (resource name, is_denial) for each ACL that applies to this principal, host and operation."""
-        for (found_type, name), rules in rules_by_name.items():
-            if found_type == resource_type:
+        for (acl_type, name), rules in rules_by_name.items():
+            if acl_type == resource_type:
                 for rule in rules:
                     if rule.named >> operation & 1 and rule.applies(principal, host):
                         yield name, rule.is_denial

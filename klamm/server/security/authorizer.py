@@ -70,10 +70,14 @@ class _OperationFields(NamedTuple):
 @cache
 def _operation_fields(response: type[Struct]) -> tuple[_OperationFields, ...]:
     fields = response.__schema__.fields
-    found = [("", field.name) for field in fields]
-    found += [(field.name, inner.name) for field in fields if field.struct for inner in field.struct.__schema__.fields]
+    candidates = [("", field.name) for field in fields]
+    candidates += [
+        (field.name, inner.name) for field in fields if field.struct for inner in field.struct.__schema__.fields
+    ]
     return tuple(
-        _OperationFields(array, name, _OPERATION_FIELDS[name]) for array, name in found if name in _OPERATION_FIELDS
+        _OperationFields(array, name, _OPERATION_FIELDS[name])
+        for array, name in candidates
+        if name in _OPERATION_FIELDS
     )
 
 
@@ -124,18 +128,20 @@ class Authorization:
         result = handle(request)
         if isinstance(result, GeneratorType):
             result = yield from result
-        shown = [fields for fields in _operation_fields(self._route.response) if fields.are_requested(request)]
+        operation_fields = [
+            fields for fields in _operation_fields(self._route.response) if fields.are_requested(request)
+        ]
         hiding = [check.hide for check in self._route.row.access if check.hide is not None]
-        if not self._refused and not self._lists and not shown and not hiding:
+        if not self._refused and not self._lists and not operation_fields and not hiding:
             return result
         response: Any = yield from completed(result)
         if response is None:
             raise ProtocolError("a request without a response was refused")
         if getattr(response, "error_code", errors.NONE):
             return response  # type: ignore[no-any-return]
-        for check, place in self._lists:
-            response = yield from self._leave_out(check, place, response)
-        for fields in shown:
+        for check, outer_index in self._lists:
+            response = yield from self._leave_out(check, outer_index, response)
+        for fields in operation_fields:
             response = yield from self._limit_operations(fields, response)
         for hide in hiding:
             hide(self._authorizer, self._context, response)
@@ -169,7 +175,7 @@ class Authorization:
         outer, _, name = check.field.rpartition(".")
         if outer:
             setattr(request, outer, [copy(element) for element in getattr(request, outer)])
-        for place, holder in enumerate(getattr(request, outer) if outer else (request,)):
+        for outer_index, holder in enumerate(getattr(request, outer) if outer else (request,)):
             if not _exists(holder, name, self._context.api_version):
                 return
             value = getattr(holder, name)
@@ -177,21 +183,21 @@ class Authorization:
                 assert check.type is not None
                 self._require(check.operation, Resource(check.type, value))
             elif value:
-                yield from self._check_elements(check, place, holder, name)
+                yield from self._check_elements(check, outer_index, holder, name)
             elif check.listed:
-                self._lists.append((check, place))
+                self._lists.append((check, outer_index))
 
-    def _check_elements(self, check: Check, place: int, holder: Any, name: str) -> Work[None]:
+    def _check_elements(self, check: Check, outer_index: int, holder: Any, name: str) -> Work[None]:
         allowed: list[Any] = []
         refused: dict[ResourceType, list[Any]] = {}
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
             resources = [self._resource_of(check, element) for element in part]
             named = {resource for resource in resources if resource is not None}
-            without = self._authorizer.refused(self._context, check.operation, named) if named else ()
-            for denied in without:
+            denied_resources = self._authorizer.refused(self._context, check.operation, named) if named else ()
+            for denied in denied_resources:
                 log_denial(self._context, check.operation, denied)
             for element, resource in zip(part, resources, strict=True):
-                if resource is not None and resource in without:
+                if resource is not None and resource in denied_resources:
                     refused.setdefault(resource.type, []).append(element)
                 else:
                     allowed.append(element)
@@ -204,7 +210,7 @@ class Authorization:
         for kind, elements in refused.items():
             rest = copy(holder)
             setattr(rest, name, elements)
-            self._refused.append(_Refused(check, place, rest, kind, not allowed))
+            self._refused.append(_Refused(check, outer_index, rest, kind, not allowed))
         setattr(holder, name, allowed)
 
     def _resource_of(self, check: Check, element: Any) -> Resource | None:
@@ -231,20 +237,20 @@ class Authorization:
 
     # -- the response
 
-    def _leave_out(self, check: Check, place: int, response: Any) -> Work[Any]:
+    def _leave_out(self, check: Check, outer_index: int, response: Any) -> Work[Any]:
         """Return the response without the listed resources that the client may not see."""
         outer, _, name = check.listed.rpartition(".")
-        holder = getattr(response, outer)[place] if outer else response
+        holder = getattr(response, outer)[outer_index] if outer else response
         if any(type(row) is bytes for row in getattr(holder, name)):
             response = holder = yield from self._decoded(response)
-        shown: list[Any] = []
+        visible: list[Any] = []
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
             named = {row: self._resource_of(check, part[row]) for row in range(len(part))}
             resources = {resource for resource in named.values() if resource is not None}
             refused = self._authorizer.refused(self._context, check.operation, resources) if resources else ()
-            shown += [part[row] for row, resource in named.items() if resource is None or resource not in refused]
+            visible += [part[row] for row, resource in named.items() if resource is None or resource not in refused]
             yield
-        setattr(holder, name, shown)
+        setattr(holder, name, visible)
         return response
 
     def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[Any]:

@@ -77,15 +77,15 @@ class HttpAccess:
             if principal is None:
                 return text_response(403, "no rule of ssl.principal.mapping.rules applies to the certificate")
             return following(request._replace(principal=principal))
-        known = self._authenticate(request)
-        if not isinstance(known, Reply):
-            return self._identified(request, following, known)
+        authenticated = self._authenticate(request)
+        if not isinstance(authenticated, Reply):
+            return self._identified(request, following, authenticated)
         later: Reply[Response] = Reply()
 
         def identified(principal: str | Exception | None) -> None:
-            found = None if isinstance(principal, Exception) else principal
+            name = None if isinstance(principal, Exception) else principal
             try:
-                response = self._identified(request, following, found)
+                response = self._identified(request, following, name)
             except Exception as error:  # the server handles this as if it had called the service directly
                 later.resolve(error)
                 return
@@ -94,16 +94,16 @@ class HttpAccess:
             else:
                 later.resolve(response)
 
-        known.then(identified)
+        authenticated.then(identified)
         return later
 
     def _identified(self, request: Request, following: Handler, principal: str | None) -> Response | Reply[Response]:
         if principal is not None:
             return following(request._replace(principal=principal))
-        ways = [("WWW-Authenticate", 'Basic realm="klamm", charset="UTF-8"')]
+        challenges = [("WWW-Authenticate", 'Basic realm="klamm", charset="UTF-8"')]
         if _TOKENS in self._mechanisms:
-            ways.append(("WWW-Authenticate", "Bearer"))
-        refusal = Response(401, b"401 Unauthorized: the users are those of the Kafka listener\n", TEXT, ways)
+            challenges.append(("WWW-Authenticate", "Bearer"))
+        refusal = Response(401, b"401 Unauthorized: the users are those of the Kafka listener\n", TEXT, challenges)
         if "authorization" not in request.headers and _NODE_HEADER not in request.headers:
             return refusal
         later: Reply[Response] = Reply()
@@ -114,8 +114,8 @@ class HttpAccess:
 
     def _is_from_node(self, request: Request) -> bool:
         """Return whether the request has the node secret. The sending node has then already authorized its user."""
-        given = request.headers.get(_NODE_HEADER, "")
-        return bool(self._node_secret) and hmac.compare_digest(given.encode(), self._node_secret.encode())
+        secret = request.headers.get(_NODE_HEADER, "")
+        return bool(self._node_secret) and hmac.compare_digest(secret.encode(), self._node_secret.encode())
 
     def _certificate_principal(self, request: Request) -> str | None:
         if request.certificate is None:
@@ -241,28 +241,28 @@ class Passwords:
 
     def check(self, name: str, password: str) -> str | Reply[str | None] | None:
         """Return the user's principal, or None for a wrong password or an unknown user."""
-        found = self.stored(name)
-        mark = hmac.digest(self._secret, password.encode(), "sha256")
+        credential = self.stored(name)
+        digest = hmac.digest(self._secret, password.encode(), "sha256")
         verified = self._verified.get(name)
-        is_known = found is not None and verified is not None and verified[0] is found
-        if is_known and verified is not None and hmac.compare_digest(verified[1], mark):
+        is_known = credential is not None and verified is not None and verified[0] is credential
+        if is_known and verified is not None and hmac.compare_digest(verified[1], digest):
             return f"User:{name}"
         if not self._mechanisms:
             return None
 
         def compare() -> bool:
             code, salt, iterations = self._mechanisms[0], self._secret, ITERATIONS_MIN
-            if found is not None:
-                code, salt, iterations = found.mechanism, bytes(found.salt), found.iterations
+            if credential is not None:
+                code, salt, iterations = credential.mechanism, bytes(credential.salt), credential.iterations
             stored_key, _ = keys_of(code, salted_password(code, password, salt, iterations))
-            return found is not None and hmac.compare_digest(stored_key, bytes(found.stored_key))
+            return credential is not None and hmac.compare_digest(stored_key, bytes(credential.stored_key))
 
         def principal(is_equal: bool) -> str | None:
-            if not is_equal or found is None:
+            if not is_equal or credential is None:
                 return None
             if len(self._verified) >= _VERIFIED_MAX:
                 self._verified.clear()
-            self._verified[name] = found, mark
+            self._verified[name] = credential, digest
             return f"User:{name}"
 
         return self._broker.runtime.in_thread(compare, "passwords").map(principal)

@@ -51,25 +51,25 @@ class JavaPattern:
     def replace(self, text: str, replacement: str, *, is_repeated: bool = True) -> str:
         """Replace matches like Java's `replaceAll` or `replaceFirst`. Raises ValueError for an invalid replacement."""
         result, copied, position = "", 0, 0
-        while position <= len(text) and (found := self._pattern.search(text, position)) is not None:
-            result += text[copied : found.start()] + self._expand(found, replacement)
-            copied = found.end()
-            position = copied + (not found[0])  # unlike `sub`, skip ahead after an empty match
+        while position <= len(text) and (match := self._pattern.search(text, position)) is not None:
+            result += text[copied : match.start()] + self._expand(match, replacement)
+            copied = match.end()
+            position = copied + (not match[0])  # unlike `sub`, skip ahead after an empty match
             if not is_repeated:
                 break
         return result + text[copied:]
 
-    def _expand(self, found: Any, replacement: str) -> str:
+    def _expand(self, match: Any, replacement: str) -> str:
         def value(part: re.Match[str]) -> str:
             escaped, name, digits = part.groups()
             if escaped:
                 return escaped
             if name in self._pattern.groupindex:
-                return found[name] or ""
+                return match[name] or ""
             # Like Java, use the longest run of digits that is a valid group number.
             for end in range(len(digits or ""), 0, -1):
                 if int(digits[:end]) <= self.group_count:
-                    return f"{found[int(digits[:end])] or ''}{digits[end:]}"
+                    return f"{match[int(digits[:end])] or ''}{digits[end:]}"
             raise ValueError(f"{part[0]} in the replacement {replacement} is not a group of its expression")
 
         return _REPLACED.sub(value, replacement)

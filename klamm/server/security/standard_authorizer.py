@@ -87,8 +87,8 @@ class StandardAuthorizer:
         key = context.principal, context.client_host, operation, resource
         decision = self._decisions.get(key)
         if decision is None:
-            found = self._index.decide(context.principal, context.client_host, operation, resource)
-            decision = self._default if found is None else found
+            by_acls = self._index.decide(context.principal, context.client_host, operation, resource)
+            decision = self._default if by_acls is None else by_acls
             if len(self._decisions) >= _DECISIONS_MAX:
                 self._decisions.clear()
             self._decisions[key] = decision

@@ -50,7 +50,7 @@ def _acknowledge(
 
 def _checked(batches: Sequence[Any], is_renewal: bool) -> list[Acknowledgement]:
     """Validate acknowledgement batches and split them into ranges of one type. Raises KafkaError (INVALID_REQUEST)."""
-    found: list[Acknowledgement] = []
+    ranges: list[Acknowledgement] = []
     highest = RENEW if is_renewal else REJECT
     end = -1
     for batch in batches:
@@ -63,10 +63,10 @@ def _checked(batches: Sequence[Any], is_renewal: bool) -> list[Acknowledgement]:
         if min(types) < GAP or max(types) > highest:
             raise Unexplained(errors.INVALID_REQUEST, f"acknowledge types are {GAP} to {highest}")
         if types.count(types[0]) == len(types):
-            found.append(Acknowledgement(first, last, types[0]))
+            ranges.append(Acknowledgement(first, last, types[0]))
             continue
-        for kind, same in groupby(types):
-            count = len(list(same))
-            found.append(Acknowledgement(first, first + count - 1, kind))
+        for kind, run in groupby(types):
+            count = len(list(run))
+            ranges.append(Acknowledgement(first, first + count - 1, kind))
             first += count
-    return found
+    return ranges

@@ -74,17 +74,17 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
         # Aborted records are not delivered. Their state need not be stored, because it follows from the log.
         if batch.is_aborted and chosen:
             delivery.archive_available(batch.first, min(batch.last, chosen[-1][1]))
-    found: list[Acquired] = []
+    acquired: list[Acquired] = []
     last: Span | None = None
     for span in (span for offsets in chosen for span in delivery.between(*offsets) if span.is_available):
         span.state, span.member, span.deadline_ms = ACQUIRED, member, limits.deadline_ms
         span.count += 1
         if last is not None and last.batch is span.batch and last.last + 1 == span.first and last.count == span.count:
-            found[-1] = found[-1]._replace(last=span.last)
+            acquired[-1] = acquired[-1]._replace(last=span.last)
         else:
-            found.append(Acquired(span.first, span.last, span.count))
+            acquired.append(Acquired(span.first, span.last, span.count))
         last = span
-    return found
+    return acquired
 
 
 def _room(delivery: Delivery, limits: Limits) -> int:
@@ -98,8 +98,8 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits)
     end, has_free_locks = fetched[-1].last, delivery.window < limits.max_locks
     room = left = _room(delivery, limits)
     available = [span for span in delivery.available(fetched[0].first) if span.first <= end]
-    for batch, same in groupby(available, attrgetter("batch")):
-        spans = list(same)
+    for batch, group in groupby(available, attrgetter("batch")):
+        spans = list(group)
         if batch is UNREAD:
             for first, last in [(span.first, min(span.last, end)) for span in spans]:
                 if left > 0:

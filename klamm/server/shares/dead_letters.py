@@ -188,16 +188,16 @@ class _Outbox:
     def next_batch(self, max_bytes: int) -> list[Record]:
         """Return as many of the next records as fit in a batch of `max_bytes`, but at least one."""
         self._max_bytes = max_bytes
-        found: list[Record] = []
+        batch: list[Record] = []
         room = min(max_bytes, _BATCH_BYTES_MAX) - HEADER_SIZE
         for index in range(min(self.left, self._max_records)):
             if index == len(self._ready):
                 self._ready.append(next(self._unread))
             room -= _size(self._ready[index])
-            if room < 0 and found:
+            if room < 0 and batch:
                 break
-            found.append(self._ready[index]._replace(offset=index))
-        return found
+            batch.append(self._ready[index]._replace(offset=index))
+        return batch
 
     def remove(self, count: int) -> None:
         """Remove the first `count` records from the outbox."""

@@ -36,11 +36,11 @@ def end_offsets(
     for name, index in partitions:
         leader_id = topics[name].partitions[index].leader if name in topics and index in topics[name].partitions else -1
         by_leader.setdefault(leader_id, []).append((name, index))
-    found: Partitions = {}
+    results: Partitions = {}
     sent = []
     for leader_id, led in by_leader.items():
         if leader_id < 0:
-            found.update((key, _failed(key[1], errors.LEADER_NOT_AVAILABLE)) for key in led)
+            results.update((key, _failed(key[1], errors.LEADER_NOT_AVAILABLE)) for key in led)
         else:
             channel = channels.open(leader_id, _CLIENT_ID, request_timeout_ms)
             sent.append((led, channel, channel.send(_request(led))))
@@ -48,14 +48,14 @@ def end_offsets(
         try:
             response = yield reply
         except KafkaError as error:
-            found.update((key, _failed(key[1], error.code)) for key in led)
+            results.update((key, _failed(key[1], error.code)) for key in led)
         else:
-            found.update(
+            results.update(
                 ((topic.name, row.partition_index), row) for topic in response.topics for row in topic.partitions
             )
         finally:
             channel.close()
-    return found
+    return results
 
 
 def _request(partitions: Iterable[tuple[str, int]]) -> ListOffsetsRequest:

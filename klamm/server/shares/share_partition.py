@@ -135,10 +135,10 @@ class SharePartition:
         duration_ms = reset_duration_ms(reset)
         if duration_ms is None:
             return partition_log.log_start_offset if reset == "earliest" else partition_log.high_watermark
-        found = timestamps.offset_for_timestamp(partition_log, self._clock.time_ms() - duration_ms)
-        if found is None:
+        match = timestamps.offset_for_timestamp(partition_log, self._clock.time_ms() - duration_ms)
+        if match is None:
             raise KafkaError(errors.OFFSET_NOT_AVAILABLE, f"no record is as recent as {reset}")
-        return found.offset
+        return match.offset
 
     def _fail(self, error: KafkaError) -> None:
         log.warning("share group %s cannot read %s-%d: %s", self.key.group_id, self.partition.topic,

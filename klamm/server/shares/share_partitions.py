@@ -51,10 +51,10 @@ class SharePartitions:
         if topic is None or key.partition not in topic.partitions:
             raise Unexplained(errors.UNKNOWN_TOPIC_OR_PARTITION if topic else errors.UNKNOWN_TOPIC_ID)
         self._broker.replicas.by_id(key.topic_id, key.partition)
-        found = self._by_key.get(key)
-        if found is None or not found.is_loaded or found.failure is not None:
+        share_partition = self._by_key.get(key)
+        if share_partition is None or not share_partition.is_loaded or share_partition.failure is not None:
             raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
-        return found
+        return share_partition
 
     def get(self, key: SharePartitionKey) -> SharePartition:
         """Return a share partition, creating it if needed. It may not be loaded yet.
@@ -63,28 +63,28 @@ class SharePartitions:
         that error once, and the next request starts afresh.
         """
         partition = self._broker.replicas.by_id(key.topic_id, key.partition)
-        found = self._by_key.get(key)
-        if found is not None and found.partition is not partition:
-            self._remove(found)
-            found = None
-        if found is None:
+        share_partition = self._by_key.get(key)
+        if share_partition is not None and share_partition.partition is not partition:
+            self._remove(share_partition)
+            share_partition = None
+        if share_partition is None:
             settings = partial(self.settings, key.group_id)
             broker = self._broker
-            ports = ShareDependencies(broker.kafka_clock, broker.share_states, self._dead_letters)
-            found = SharePartition(key.group_id, partition, ports, settings)
-            self._by_key[key] = found
-        if found.failure is not None:
+            dependencies = ShareDependencies(broker.kafka_clock, broker.share_states, self._dead_letters)
+            share_partition = SharePartition(key.group_id, partition, dependencies, settings)
+            self._by_key[key] = share_partition
+        if share_partition.failure is not None:
             del self._by_key[key]
-            raise found.failure
-        return found
+            raise share_partition.failure
+        return share_partition
 
     def release(self, session: ShareSession) -> Reply[None]:
         """Release the records of a session that has ended, so that other members can acquire them."""
         released: list[int | Reply[int]] = []
         for topic_id, index in session.partitions:
-            found = self._by_key.get(SharePartitionKey(session.member.group_id, topic_id, index))
-            if found is not None and found.is_loaded and found.failure is None:
-                released.append(found.release(session.member.id))
+            share_partition = self._by_key.get(SharePartitionKey(session.member.group_id, topic_id, index))
+            if share_partition is not None and share_partition.is_loaded and share_partition.failure is None:
+                released.append(share_partition.release(session.member.id))
         done: Reply[None] = Reply()
         results = gather(released)
         if isinstance(results, Reply):
@@ -97,8 +97,10 @@ class SharePartitions:
         group_id = session.member.group_id
         if not self.sessions.has_members(group_id):
             # An administrator may change the group's offsets now, so the next member must reload the state.
-            for found in [found for found in self._by_key.values() if found.key.group_id == group_id]:
-                self._remove(found)
+            for share_partition in [
+                share_partition for share_partition in self._by_key.values() if share_partition.key.group_id == group_id
+            ]:
+                self._remove(share_partition)
         done.resolve(None)
 
     def release_after(self, response: R | Reply[R], session: ShareSession) -> Reply[R]:
@@ -125,22 +127,26 @@ class SharePartitions:
 
     def on_resigned(self, partition: Partition) -> None:
         """Drop the share partitions of a partition that this broker no longer leads."""
-        for found in [found for found in self._by_key.values() if found.partition is partition]:
-            self._remove(found)
+        for share_partition in [
+            share_partition for share_partition in self._by_key.values() if share_partition.partition is partition
+        ]:
+            self._remove(share_partition)
 
     def on_image(self, delta: MetadataDelta) -> None:
         """Forget the partitions of deleted topics."""
         deleted = () if delta.topics is None else delta.topics.deleted_topics
         if deleted:
-            for found in [found for found in self._by_key.values() if found.key.topic_id in deleted]:
-                self._remove(found)
+            for share_partition in [
+                share_partition for share_partition in self._by_key.values() if share_partition.key.topic_id in deleted
+            ]:
+                self._remove(share_partition)
 
     def close(self) -> None:
         """Close all share partitions at shutdown."""
         self._dead_letters.close()
-        for found in list(self._by_key.values()):
-            self._remove(found)
+        for share_partition in list(self._by_key.values()):
+            self._remove(share_partition)
 
-    def _remove(self, found: SharePartition) -> None:
-        del self._by_key[found.key]
-        found.close(KafkaError(errors.NOT_LEADER_OR_FOLLOWER))
+    def _remove(self, share_partition: SharePartition) -> None:
+        del self._by_key[share_partition.key]
+        share_partition.close(KafkaError(errors.NOT_LEADER_OR_FOLLOWER))

@@ -73,8 +73,8 @@ class ShareRecords:
 
 def _segment_end(log: PartitionLog, offsets: range) -> int:
     """Return the end of `offsets` within their first segment. Like Fetch, a share fetch reads only one segment."""
-    found = log.reader.position_of(offsets.start) if offsets else None
-    following = None if found is None else log.segments.after(found[0])
+    position = log.reader.position_of(offsets.start) if offsets else None
+    following = None if position is None else log.segments.after(position[0])
     return offsets.stop if following is None else min(offsets.stop, following.base_offset)
 
 

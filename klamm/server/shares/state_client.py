@@ -151,11 +151,11 @@ class _Call:
     @property
     def missing(self) -> list[SharePartitionKey]:
         """The partitions that still need a final result."""
-        found = self._results
+        results = self._results
         return [
             key
             for key in self._rows
-            if key not in found or (found[key].error_code in _RETRIED and self._is_needed(key))
+            if key not in results or (results[key].error_code in _RETRIED and self._is_needed(key))
         ]
 
     def part(self, keys: Iterable[SharePartitionKey]) -> Message:

@@ -27,9 +27,9 @@ def for_each_partition(
                 key = SharePartitionKey(request.group_id, topic.topic_id, partition.partition)
                 rows[key.topic_id, key.partition] = ask(key, partition)
 
-    def by_topic(found: list[Row]) -> list[Result]:
+    def by_topic(resolved: list[Row]) -> list[Result]:
         topics: dict[bytes, list[Row]] = {}
-        for (topic_id, _), row in zip(rows, found, strict=True):
+        for (topic_id, _), row in zip(rows, resolved, strict=True):
             topics.setdefault(topic_id, []).append(row)
         return [result(topic_id=topic_id, partitions=partitions) for topic_id, partitions in topics.items()]
 

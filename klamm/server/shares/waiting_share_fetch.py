@@ -108,10 +108,10 @@ class WaitingShareFetch:
         return readable, total
 
     def _acquire(self, readable: Mapping[PartitionId, SharePartition]) -> dict[PartitionId, Fetched]:
-        found: dict[PartitionId, Fetched] = {}
+        results: dict[PartitionId, Fetched] = {}
         portion = self._portion
         for key, partition in readable.items():
-            if portion.max_records <= 0 or (found and portion.max_bytes <= 0):
+            if portion.max_records <= 0 or (results and portion.max_bytes <= 0):
                 break
             try:
                 fetched = partition.fetch(self._member.id, portion)
@@ -119,14 +119,15 @@ class WaitingShareFetch:
                 self._fail(key, error)
                 continue
             if fetched is not None:
-                found[key] = fetched
+                results[key] = fetched
                 self._session.served(key)
                 portion = portion._replace(
-                    max_records=portion.max_records - sum(one.last - one.first + 1 for one in fetched.acquired),
+                    max_records=portion.max_records
+                    - sum(acquired.last - acquired.first + 1 for acquired in fetched.acquired),
                     max_bytes=portion.max_bytes - len(fetched.records),
                     min_one=False,
                 )
-        return found
+        return results
 
     def _fail(self, key: PartitionId, error: Exception) -> None:
         """Record a partition's error. The other partitions are still read."""

@@ -69,8 +69,8 @@ def _add_bitnami(image: ImageSettings) -> None:
         for variable in (_TYPE, _TRUST_STORE, _STORE_PASSWORD, _CLIENT_AUTH):
             image.ignore(variable, "no listener has TLS")
     for variable in image.variables():
-        if found := re.fullmatch(LISTENER_CLIENT_AUTH, variable):
-            _add_client_auth_of_listener(image, variable, found[1])
+        if match := re.fullmatch(LISTENER_CLIENT_AUTH, variable):
+            _add_client_auth_of_listener(image, variable, match[1])
     if any(protocol.startswith("SASL_") for protocol in protocols):
         _add_logins(image)
     else:
@@ -145,15 +145,15 @@ def _add_client_auth(image: ImageSettings, variable: str, name: str) -> None:
 
     Releases of the image disagree on which of the two takes precedence.
     """
-    level, given = image.variable(variable).lower(), image.texts.get(name, "none").strip().lower()
+    level, configured = image.variable(variable).lower(), image.texts.get(name, "none").strip().lower()
     if not level:
         return
     if level not in CLIENT_AUTH_LEVELS:
         raise ConfigError(variable, image.variable(variable), f"one of {', '.join(CLIENT_AUTH_LEVELS)}")
-    if name in image.texts and given != level:
-        image.warnings.append(f"{variable} is {level}, but {name} is {given}: the stricter one applies")
-    if given in CLIENT_AUTH_LEVELS:
-        image.add(variable, name, max(level, given, key=CLIENT_AUTH_LEVELS.index))
+    if name in image.texts and configured != level:
+        image.warnings.append(f"{variable} is {level}, but {name} is {configured}: the stricter one applies")
+    if configured in CLIENT_AUTH_LEVELS:
+        image.add(variable, name, max(level, configured, key=CLIENT_AUTH_LEVELS.index))
 
 
 def _add_client_auth_of_listener(image: ImageSettings, variable: str, listener: str) -> None:
@@ -192,33 +192,33 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
     `kind` is a key of `_NODE_LOGINS`, or None for a client listener.
     """
     prefix = f"listener.name.{listener.lower()}."
-    own = image.texts.get(_NODE_LOGINS[kind][1], "").strip() if kind else ""
+    node_mechanism = image.texts.get(_NODE_LOGINS[kind][1], "").strip() if kind else ""
     if (
         kind == "CONTROLLER"
-        and own in _MODULES
+        and node_mechanism in _MODULES
         and not uses_file
-        and not image.has(f"{prefix}{own.lower()}.sasl.jaas.config")
+        and not image.has(f"{prefix}{node_mechanism.lower()}.sasl.jaas.config")
     ):
-        image.add_default(_DEFAULT, prefix + _MECHANISMS, own)
+        image.add_default(_DEFAULT, prefix + _MECHANISMS, node_mechanism)
     for mechanism in image.entries(prefix + _MECHANISMS) or image.entries(_MECHANISMS):
-        if mechanism not in _MODULES or (listener not in image.opened and mechanism != own):
+        if mechanism not in _MODULES or (listener not in image.opened and mechanism != node_mechanism):
             continue
         name = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
-        is_open = name not in image.texts and not uses_file
+        needs_module = name not in image.texts and not uses_file
         # A dedicated controller may write the bootstrap records, so it needs the clients' SCRAM users too.
         is_for_clients = kind != "CONTROLLER" or mechanism in SCRAM
-        users = _client_users(image) if is_for_clients and (is_open or has_users) else {}
+        users = _client_users(image) if is_for_clients and (needs_module or has_users) else {}
         login: dict[str, str] = {}
-        if kind and (is_open or image.variable(f"KAFKA_{kind}_PASSWORD")):
+        if kind and (needs_module or image.variable(f"KAFKA_{kind}_PASSWORD")):
             login = _node_login(image, kind)
-            if mechanism in (own, "PLAIN"):
+            if mechanism in (node_mechanism, "PLAIN"):
                 users[login["username"]] = login["password"]
         if mechanism in SCRAM:
             image.scram_users |= {(mechanism, user): password for user, password in users.items()}
-        elif not is_open and has_users and is_for_clients:
+        elif not needs_module and has_users and is_for_clients:
             image.ignore(_USERS, f"for PLAIN on {listener}, a login module is set")
-        if is_open:
-            options = login | {f"user_{user}": word for user, word in users.items() if mechanism not in SCRAM}
+        if needs_module:
+            options = login | {f"user_{user}": secret for user, secret in users.items() if mechanism not in SCRAM}
             image.add(_USERS, name, _login_module(mechanism, options))
 
 

@@ -36,13 +36,13 @@ def with_address(settings: Mapping[str, str], host: str | None, port: int | None
         host=old.host if host is None else host.strip("[]"), port=old.port if port is None else str(port)
     )
     changed = {LISTENERS: _replaced(settings[LISTENERS], index, new)}
-    for place, entry in enumerate(_entries(settings.get(ADVERTISED, ""))):
+    for position, entry in enumerate(_entries(settings.get(ADVERTISED, ""))):
         if entry is not None and entry.name.upper() == old.name.upper():
             advertised = entry._replace(
                 host=new.host if host is not None and _is_obsolete(entry.host, old.host, new.host) else entry.host,
                 port=new.port if entry.port == old.port else entry.port,
             )
-            changed[ADVERTISED] = _replaced(settings[ADVERTISED], place, advertised)
+            changed[ADVERTISED] = _replaced(settings[ADVERTISED], position, advertised)
     return changed
 
 

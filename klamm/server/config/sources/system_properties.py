@@ -21,13 +21,13 @@ def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
     """
     options = (word[2:].partition("=") for word in environ.get("KAFKA_OPTS", "").split() if word.startswith("-D"))
     home = environ.get("HOME", environ.get("USERPROFILE"))
-    own = {"/": os.sep, "file.separator": os.sep, "user.home": home, "user.dir": environ.get("PWD")}
-    return {name: value for name, value in own.items() if value} | {name: value for name, _, value in options}
+    built_in = {"/": os.sep, "file.separator": os.sep, "user.home": home, "user.dir": environ.get("PWD")}
+    return {name: value for name, value in built_in.items() if value} | {name: value for name, _, value in options}
 
 
 def expand(text: str, properties: Mapping[str, str]) -> str:
     """Replace `${name}`, but not `${{name}}`. Raises KeyError for a property that is not set."""
-    return re.sub(_REFERENCE, lambda found: found[0] if found[1] is None else properties[found[1]], text, flags=re.S)
+    return re.sub(_REFERENCE, lambda match: match[0] if match[1] is None else properties[match[1]], text, flags=re.S)
 
 
 def not_applied(properties: Mapping[str, str]) -> str | None:

@@ -39,7 +39,7 @@ class KerberosRule(NamedTuple):
             return parts[1] if parts[0] == default_realm else None
         if self.components != len(parts) - 1:
             return None
-        name = _PARAMETER.sub(lambda found: parts[int(found[1])], self.format)
+        name = _PARAMETER.sub(lambda parameter: parts[int(parameter[1])], self.format)
         if self.match is not None and not self.match.matches(name):
             return None
         if self.pattern is not None:
@@ -53,24 +53,26 @@ def parse_kerberos_rules(rules: Sequence[str]) -> list[KerberosRule]:
 
 
 def _parse(text: str) -> KerberosRule:
-    found = _RULE.fullmatch(text)
-    if found is None:
+    parsed = _RULE.fullmatch(text)
+    if parsed is None:
         raise ConfigError(_SETTING, text, "DEFAULT, or rules of the form RULE:[n:format](regex)s/from/to/g")
-    if found[1]:
+    if parsed[1]:
         return KerberosRule(None)
     try:
-        match, pattern = (None if part is None else JavaPattern(part) for part in (found[4], found[5]))
+        match, pattern = (None if part is None else JavaPattern(part) for part in (parsed[4], parsed[5]))
     except ValueError as error:
         raise ConfigError(_SETTING, text, f"regular expressions: {error}") from None
-    return KerberosRule(int(found[2] or 0), found[3], match, pattern, found[6] or "", bool(found[7]), found[8] or "")
+    return KerberosRule(
+        int(parsed[2] or 0), parsed[3], match, pattern, parsed[6] or "", bool(parsed[7]), parsed[8] or ""
+    )
 
 
 def short_name(name: str, rules: Sequence[KerberosRule], default_realm: str) -> str | None:
     """Return the user name for a principal such as `alice@EXAMPLE.COM`, or None if no valid rule applies."""
-    found = _NAME.fullmatch(name)
-    if found is None:
+    match = _NAME.fullmatch(name)
+    if match is None:
         return None if "@" in name else name
-    user, host, realm = found.groups()
+    user, host, realm = match.groups()
     parts = (realm, user) if host is None else (realm, user, host)
     for rule in rules:
         try:

@@ -71,19 +71,19 @@ def verify(token: str, header: Mapping[str, Any], keys: Keys) -> None:
     """Check the signature of a token. Raises InvalidTokenError."""
     import jwt
 
-    found, algorithm = key_for(header, keys), header["alg"]
-    if found is None:
+    jwk, algorithm = key_for(header, keys), header["alg"]
+    if jwk is None:
         raise InvalidTokenError(f"the key set has no key for {algorithm} with the id {header.get('kid')!r:.100}")
     if header.get("crit"):
         raise InvalidTokenError("its header has critical extensions")
     try:
-        key = jwt.PyJWK({name: value for name, value in found.items() if name not in _PRIVATE_PARTS}, algorithm).key
-        if found["kty"] == "RSA" and key.key_size < _RSA_BITS_MIN:
+        key = jwt.PyJWK({name: value for name, value in jwk.items() if name not in _PRIVATE_PARTS}, algorithm).key
+        if jwk["kty"] == "RSA" and key.key_size < _RSA_BITS_MIN:
             raise InvalidTokenError(f"its key has {key.key_size} bits; expected at least {_RSA_BITS_MIN}")
-        if found["kty"] == "oct" and len(key) * 8 < int(algorithm[2:]):
+        if jwk["kty"] == "oct" and len(key) * 8 < int(algorithm[2:]):
             raise InvalidTokenError(f"its key has {len(key) * 8} bits; expected at least {algorithm[2:]}")
         jwt.PyJWS().decode(token, key, [algorithm])
     except jwt.InvalidTokenError as error:
         raise InvalidTokenError(f"its signature is not valid: {error}") from None
     except (jwt.PyJWTError, KeyError, TypeError, ValueError):  # the message can contain a secret key
-        raise InvalidTokenError(f"the key {found.get('kid')!r} of the key set is not valid") from None
+        raise InvalidTokenError(f"the key {jwk.get('kid')!r} of the key set is not valid") from None

@@ -61,17 +61,17 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
         def credential(user: str, is_token: bool) -> Credential | None:
             if is_token:
                 return tokens.find(user)
-            found = broker.metadata.image.scram_credentials.get((code, user))
-            if found is None:
+            record = broker.metadata.image.scram_credentials.get((code, user))
+            if record is None:
                 return None
             identity = Identity(f"User:{user}")
             return Credential(
-                bytes(found.salt), bytes(found.stored_key), bytes(found.server_key), found.iterations, identity
+                bytes(record.salt), bytes(record.stored_key), bytes(record.server_key), record.iterations, identity
             )
 
         def usual() -> tuple[bytes, int]:
-            found = next(iter(broker.metadata.image.scram_credentials.values()), None)
-            return (bytes(16), ITERATIONS_MIN) if found is None else (bytes(found.salt), found.iterations)
+            record = next(iter(broker.metadata.image.scram_credentials.values()), None)
+            return (bytes(16), ITERATIONS_MIN) if record is None else (bytes(record.salt), record.iterations)
 
         return partial(ScramExchange, code, credential, lambda: entropy.uuid().hex(), entropy.uuid(), usual)
     if name == OAUTHBEARER:

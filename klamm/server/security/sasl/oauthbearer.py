@@ -53,16 +53,16 @@ class OAuthBearerExchange:
         if first is None:
             raise AuthenticationError("Invalid OAUTHBEARER client first message")
         pairs = dict(pair.split("=", 1) for pair in first["pairs"].split("\x01") if pair)
-        found = _AUTH.fullmatch(pairs.get("auth", ""))
-        if found is None or found["scheme"].lower() != "bearer":
+        auth = _AUTH.fullmatch(pairs.get("auth", ""))
+        if auth is None or auth["scheme"].lower() != "bearer":
             raise AuthenticationError("Invalid OAUTHBEARER client first message: it has no bearer token")
-        wanted = first["wanted"] or ""
+        authorization_id = first["wanted"] or ""
         try:
-            token = self._validate(found["token"])
+            token = self._validate(auth["token"])
         except InvalidTokenError as error:
             return self._refuse(error)
         if not isinstance(token, Reply):
-            return self._accept(token, wanted)
+            return self._accept(token, authorization_id)
         later: Reply[bytes] = Reply()
 
         def resolved(outcome: Token | Exception) -> None:
@@ -70,18 +70,20 @@ class OAuthBearerExchange:
                 if isinstance(outcome, InvalidTokenError):
                     later.resolve(self._refuse(outcome))
                 else:
-                    later.resolve(outcome if isinstance(outcome, Exception) else self._accept(outcome, wanted))
+                    later.resolve(
+                        outcome if isinstance(outcome, Exception) else self._accept(outcome, authorization_id)
+                    )
             except AuthenticationError as error:
                 later.resolve(error)
 
         token.then(resolved)
         return later
 
-    def _accept(self, token: Token, wanted: str) -> bytes:
-        if wanted not in ("", token.principal):
+    def _accept(self, token: Token, authorization_id: str) -> bytes:
+        if authorization_id not in ("", token.principal):
             reason = (
-                f"Authentication failed: Client requested an authorization id ({wanted}) that is different from the "
-                f"token's principal name ({token.principal})"
+                f"Authentication failed: Client requested an authorization id ({authorization_id}) that is different "
+                f"from the token's principal name ({token.principal})"
             )
             raise AuthenticationError(reason, reason)
         self.identity = Identity(f"User:{token.principal}", token.expires_ms)

@@ -19,7 +19,7 @@ class PlainExchange:
         parts = data.decode("utf-8", "replace").split("\0")
         if len(parts) != 3:
             raise _refused(f"Invalid SASL/PLAIN response: expected 3 tokens, got {min(len(parts), 4)}")
-        wanted, name, password = parts
+        authorization_id, name, password = parts
         for value, what in ((name, "username"), (password, "password")):
             if not value:
                 raise _refused(f"Authentication failed: {what} not specified")
@@ -28,7 +28,7 @@ class PlainExchange:
         is_equal = hmac.compare_digest(expected.encode(), password.encode())
         if not is_equal or name not in self._passwords:
             raise _refused("Authentication failed: Invalid username or password")
-        if wanted not in ("", name):
+        if authorization_id not in ("", name):
             raise _refused(
                 "Authentication failed: Client requested an authorization id that is different from username"
             )

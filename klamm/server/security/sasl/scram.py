@@ -79,9 +79,9 @@ class ScramExchange:
         if first["wanted"] and first["wanted"] != first["name"]:
             reason = "Authentication failed: Client requested an authorization id that is different from username"
             raise AuthenticationError(reason, reason)
-        found = self._credential_of(name, is_token)
-        self._is_known = found is not None
-        self._credential = found or self._unknown(name)
+        credential = self._credential_of(name, is_token)
+        self._is_known = credential is not None
+        self._credential = credential or self._unknown(name)
         self._nonce = first["nonce"] + self._new_nonce()
         salt = b64encode(self._credential.salt).decode()
         response = f"r={self._nonce},s={salt},i={self._credential.iterations}"
@@ -111,8 +111,8 @@ class ScramExchange:
     def _unknown(self, name: str) -> Credential:
         """Return a fake credential, so that an unknown user looks like a wrong password."""
         seed = self._sign(self._secret, name.encode())
-        known, iterations = self._usual()
-        salt = (seed * (len(known) // len(seed) + 1))[: len(known)]
-        if known.isalnum():  # Kafka's tools generate alphanumeric salts
+        real_salt, iterations = self._usual()
+        salt = (seed * (len(real_salt) // len(seed) + 1))[: len(real_salt)]
+        if real_salt.isalnum():  # Kafka's tools generate alphanumeric salts
             salt = bytes(_DIGITS[byte % len(_DIGITS)] for byte in salt)
         return Credential(salt, seed, seed, iterations, Identity(""))

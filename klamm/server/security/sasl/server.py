@@ -139,15 +139,15 @@ class SaslServer:
         if key != apis.SASL_HANDSHAKE or api is None or not api.low <= version <= self._highest(key, client_id):
             name = f"API {key}" if api is None else f"{api.name} version {version}"
             raise ProtocolError(f"{name} before the client is authenticated")
-        wanted = SaslHandshakeRequest.decode(bytes(frame[body_at:]), version).mechanism
+        mechanism = SaslHandshakeRequest.decode(bytes(frame[body_at:]), version).mechanism
         mechanisms = self._settings.mechanisms
         response = SaslHandshakeResponse(error_code=errors.NONE, mechanisms=list(mechanisms))
-        if wanted not in mechanisms:
+        if mechanism not in mechanisms:
             response.error_code = errors.UNSUPPORTED_SASL_MECHANISM
-            return self._refuse(connection, client, f"mechanism {wanted[:50]!r}", response, version, correlation_id)
-        if client.identity is not None and wanted != client.mechanism:
-            raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {wanted}")
-        client.state, client.mechanism, client.exchange = _State.EXCHANGE, wanted, mechanisms[wanted]()
+            return self._refuse(connection, client, f"mechanism {mechanism[:50]!r}", response, version, correlation_id)
+        if client.identity is not None and mechanism != client.mechanism:
+            raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {mechanism}")
+        client.state, client.mechanism, client.exchange = _State.EXCHANGE, mechanism, mechanisms[mechanism]()
         client.has_headers = version >= 1
         return _encoded(response, version, correlation_id)
 

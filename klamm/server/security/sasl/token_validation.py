@@ -46,8 +46,8 @@ def time_ms(claims: Mapping[str, Any], name: str) -> int | None:
 
 
 def _wrong(claims: Mapping[str, Any], name: str, expected: str) -> InvalidTokenError:
-    found = "missing" if claims.get(name) is None else repr(claims[name])[:_SHOWN_MAX]
-    return InvalidTokenError(f"the claim {name} is {found}; expected {expected}")
+    actual = "missing" if claims.get(name) is None else repr(claims[name])[:_SHOWN_MAX]
+    return InvalidTokenError(f"the claim {name} is {actual}; expected {expected}")
 
 
 def _name(claims: Mapping[str, Any], claim: str) -> str:

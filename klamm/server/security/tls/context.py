@@ -85,8 +85,8 @@ class Stores(NamedTuple):
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
         key = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        place = _MEMORY if os.name == "posix" and os.access(_MEMORY, os.W_OK) else None
-        with tempfile.TemporaryDirectory(prefix="klamm-", dir=place) as folder:
+        parent = _MEMORY if os.name == "posix" and os.access(_MEMORY, os.W_OK) else None
+        with tempfile.TemporaryDirectory(prefix="klamm-", dir=parent) as folder:
             path = Path(folder, "identity.pem")
             path.write_bytes(key + b"".join(each.public_bytes(Encoding.PEM) for each in identity.chain))
             try:
@@ -165,11 +165,11 @@ def store_values(settings: StoreSettings) -> list[object]:
 
 def _signature(settings: StoreSettings) -> list[object]:
     """Return a value that changes when a store's settings or file change."""
-    found = store_values(settings)
+    signature = store_values(settings)
     for key in (_KEY_STORE, _TRUST_STORE):
         try:
             status = os.stat(settings.text(key) or "")
-            found.append((status.st_mtime_ns, status.st_ino))
+            signature.append((status.st_mtime_ns, status.st_ino))
         except (OSError, ValueError):
-            found.append(None)
-    return found
+            signature.append(None)
+    return signature

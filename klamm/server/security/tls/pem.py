@@ -25,12 +25,12 @@ def certificates_in(text: str) -> list[bytes]:
 
     try:
         # OpenSSL's TRUSTED CERTIFICATE has more data after the certificate.
-        found = [der[: peek(der)] for _, _, der in _blocks(text, "CERTIFICATE")]
+        certificates = [der[: peek(der)] for _, _, der in _blocks(text, "CERTIFICATE")]
     except ValueError as error:
         raise ValueError(f"a certificate is damaged: {error}") from None
-    if not found:
+    if not certificates:
         raise ValueError("it has no line BEGIN CERTIFICATE")
-    return found
+    return certificates
 
 
 def private_key_in(text: str, password: str | None) -> Any:

@@ -55,18 +55,18 @@ def parse_rules(text: str) -> list[Rule]:
     """Parse comma-separated rules of the form `RULE:pattern/replacement/[LU]` or `DEFAULT`. Raises ConfigError."""
     rules, position = [], 0
     while position < len(text):
-        found = _RULE.match(text, position)
-        if found is None or found.end() == position:
+        match = _RULE.match(text, position)
+        if match is None or match.end() == position:
             raise ConfigError(_SETTING, text, "DEFAULT, and rules of the form RULE:pattern/replacement/[LU]")
-        position = found.end()
-        if found[1]:
+        position = match.end()
+        if match[1]:
             rules.append(Rule(None))
-        elif found[2] is not None:
+        elif match[2] is not None:
             try:
-                pattern = JavaPattern(found[2])
+                pattern = JavaPattern(match[2])
             except ValueError as error:
-                raise ConfigError(_SETTING, found[2], f"a regular expression: {error}") from None
-            rules.append(Rule(pattern, _replacement(found[3], pattern.group_count), found[4]))
+                raise ConfigError(_SETTING, match[2], f"a regular expression: {error}") from None
+            rules.append(Rule(pattern, _replacement(match[3], pattern.group_count), match[4]))
     return rules
 
 
@@ -90,7 +90,7 @@ def _attribute_text(attribute: x509.NameAttribute[str | bytes]) -> str:
             encoded = encoded[_header_bytes(encoded) :]
         value = encoded[_header_bytes(encoded) + encoded[1] :]  # skip the attribute type
         return f"{keyword or attribute.oid.dotted_string}=#{value.hex()}"
-    escaped = _SPECIAL.sub(lambda found: "".join(f"\\{each}" for each in found[0]), attribute.value)
+    escaped = _SPECIAL.sub(lambda match: "".join(f"\\{each}" for each in match[0]), attribute.value)
     return f"{keyword}={escaped}".replace("\0", r"\00")
 
 

@@ -158,12 +158,12 @@ def _identity(key: Any, chain: list[bytes]) -> Identity:
 
 
 def _identity_of_pkcs12(data: bytes, password: str | None) -> Identity:
-    found = _open_pkcs12(data, password)
-    if found.key is None:
+    store = _open_pkcs12(data, password)
+    if store.key is None:
         raise ValueError("it has no private key")
-    if found.cert is None:
+    if store.cert is None:
         raise ValueError("no certificate belongs to the private key")
-    return Identity(found.key, [each.certificate for each in (found.cert, *found.additional_certs)])
+    return Identity(store.key, [each.certificate for each in (store.cert, *store.additional_certs)])
 
 
 def _open_pkcs12(data: bytes, password: str | None) -> Any:
