@@ -19,14 +19,14 @@ _SECTION: Final = "KafkaClient"
 _MODULES: Final = {"PLAIN": "PlainLoginModule", "OAUTHBEARER": "OAuthBearerLoginModule"}
 
 
-class Access(NamedTuple):
+class ClientSecurity(NamedTuple):
     """The TLS context and SASL login for a connection. Either is None if the cluster does not use it."""
 
     tls: ssl.SSLContext | None = None
     login: Login | None = None
 
 
-OPEN: Final = Access()
+OPEN: Final = ClientSecurity()
 
 
 def read_settings(path: str | None) -> dict[str, str]:
@@ -38,7 +38,7 @@ def read_settings(path: str | None) -> dict[str, str]:
     return {entry.name: entry.value.strip() for entry in read_properties(path)}
 
 
-def access_from(settings: Mapping[str, str]) -> Access:
+def access_from(settings: Mapping[str, str]) -> ClientSecurity:
     """Build the TLS context and SASL login from Kafka client settings. Raises ConfigError."""
     if not settings:
         return OPEN
@@ -53,7 +53,7 @@ def access_from(settings: Mapping[str, str]) -> Access:
         from klamm.server.security.tls.stores import settings_of_client
 
         tls = client_context(settings_of_client(settings))
-    return Access(tls, _login(settings) if protocol.upper().startswith("SASL_") else None)
+    return ClientSecurity(tls, _login(settings) if protocol.upper().startswith("SASL_") else None)
 
 
 def _login(settings: Mapping[str, str]) -> Login:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from klamm.cli.client_access import Access, access_from, read_settings
+from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.server.config.addresses import Address, address_text, parse_address
@@ -39,7 +39,7 @@ def add_server_argument(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def access_of(args: argparse.Namespace) -> Access:
+def access_of(args: argparse.Namespace) -> ClientSecurity:
     """Load the TLS and SASL settings from --command-config. Raises ConfigError or OSError."""
     return access_from(read_settings(args.command_config))
 
@@ -66,7 +66,9 @@ def parse_bootstrap(text: str) -> list[Address]:
     return addresses
 
 
-def open_client(servers: Iterable[Address], access: Access, timeout_s: float, client_id: str = "klamm") -> Client:
+def open_client(
+    servers: Iterable[Address], access: ClientSecurity, timeout_s: float, client_id: str = "klamm"
+) -> Client:
     """Connect to the first server that responds. Raises Unreachable if none does."""
     addresses = [address_text(*server) for server in servers]
     return Client(addresses, time, timeout_s=timeout_s, client_id=client_id, tls=access.tls, login=access.login)

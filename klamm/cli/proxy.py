@@ -17,7 +17,7 @@ from klamm.system.calls import SYSTEM
 from klamm.system.processes import on_stop, on_user_signal
 
 if TYPE_CHECKING:
-    from klamm.cli.client_access import Access
+    from klamm.cli.client_access import ClientSecurity
     from klamm.faults.rules import Rule
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.proxy import Proxy
@@ -158,7 +158,7 @@ def _check_options(args: argparse.Namespace) -> None:
         raise RuleError(f"--timeout must be a number of seconds above 0, not {args.timeout:g}")
 
 
-def _access(args: argparse.Namespace) -> Access:
+def _access(args: argparse.Namespace) -> ClientSecurity:
     """Build the TLS context and login for connecting to the servers. Raises ConfigError or OSError."""
     from klamm.cli.client_access import access_from, read_settings
     from klamm.server.config.sources.environment import file_content
@@ -219,7 +219,7 @@ def _serve(proxy: Coroutine[None, None, int]) -> int:
 
 
 async def _run_proxy(
-    args: argparse.Namespace, listen: tuple[str, int], to: tuple[str, int], rules: list[Rule], access: Access
+    args: argparse.Namespace, listen: tuple[str, int], to: tuple[str, int], rules: list[Rule], access: ClientSecurity
 ) -> int:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.faults import Faults

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from klamm.faults.rules import RuleError
 
 if TYPE_CHECKING:
-    from klamm.cli.client_access import Access
+    from klamm.cli.client_access import ClientSecurity
     from klamm.proxy.addresses import Address
-    from klamm.proxy.replay import Result
+    from klamm.proxy.replay import ReplayResult
     from klamm.proxy.trace import Trace
 
 
-def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> int:
+def run_trace(args: argparse.Namespace, to: Address | None, access: ClientSecurity) -> int:
     """Show or replay a trace, and return the exit status. Raises RuleError, TraceError or OSError.
 
     A replay returns 1 if any response differs from the recorded one, or if there was nothing to compare.
@@ -41,13 +41,13 @@ def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> i
     return _replay(args, trace, to, access)
 
 
-def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access) -> int:
+def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: ClientSecurity) -> int:
     from klamm.kproto.errors import KafkaError
     from klamm.proxy.replay import CLOSED, RESPONSE_TIMEOUT_MS, Replay, difference_lines, summary
     from klamm.runtime.clock import SystemClock
     from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 
-    async def replayed() -> Result:
+    async def replayed() -> ReplayResult:
         clock = SystemClock(asyncio.get_running_loop())
         network = TcpNetwork() if access.tls is None else TlsClientNetwork(access.tls)
         timeout_ms = RESPONSE_TIMEOUT_MS if args.timeout is None else args.timeout * 1000

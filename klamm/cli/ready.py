@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from klamm.cli.client_access import OPEN, Access
+from klamm.cli.client_access import OPEN, ClientSecurity
 from klamm.cli.connecting import PAUSE_S, access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
 from klamm.client.blocking import Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -48,7 +48,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def await_brokers(servers: list[Address], brokers: int, timeout_s: float, access: Access = OPEN) -> str:
+def await_brokers(servers: list[Address], brokers: int, timeout_s: float, access: ClientSecurity = OPEN) -> str:
     """Wait until a broker responds and lists at least `brokers` brokers, and return its address.
 
     Makes at least one attempt. On timeout, raises Unreachable with the last attempt's error.

@@ -12,7 +12,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.client_access import OPEN, Access
+from klamm.cli.client_access import OPEN, ClientSecurity
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.runtime.tasks import spawn
 from klamm.tuples import NamedTuple
@@ -41,12 +41,12 @@ class Health(NamedTuple):
 HealthCheck = Callable[[], Awaitable[Health]]
 
 
-async def check_health(brokers: Sequence[Address], access: Access = OPEN) -> Health:
+async def check_health(brokers: Sequence[Address], access: ClientSecurity = OPEN) -> Health:
     """Check the cluster's health through every broker, because one broker's metadata may be stale."""
     return await asyncio.to_thread(_check_health, brokers, access)
 
 
-def _check_health(brokers: Sequence[Address], access: Access) -> Health:
+def _check_health(brokers: Sequence[Address], access: ClientSecurity) -> Health:
     from klamm.cli.connecting import open_client  # imported late to keep startup fast
     from klamm.client.cluster import describe_cluster
 

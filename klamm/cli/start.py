@@ -323,10 +323,10 @@ def describe_clients(preset: Preset, bootstrap: str, spec: ClusterSpec) -> str:
 
     from klamm.launch.own_files import has_other_data
     from klamm.presets.secure_folder import write_private
-    from klamm.presets.snippets import is_klamms, properties, snippets
+    from klamm.presets.snippets import is_generated, properties, snippets
 
     file, host = Path(spec.secure_dir).absolute() / "client.properties", advertised_host(spec.host or DEFAULT_HOST)
-    if has_other_data(str(file), lambda data: is_klamms(data.decode("latin-1"), host)):
+    if has_other_data(str(file), lambda data: is_generated(data.decode("latin-1"), host)):
         log.warning("%s is not updated: klamm has not written it, or it was edited. Remove it to get a new one", file)
         return snippets(preset, bootstrap)
     write_private(file, properties(preset, bootstrap).encode())

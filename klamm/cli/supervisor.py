@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from klamm.cli.client_access import OPEN, Access
+from klamm.cli.client_access import OPEN, ClientSecurity
 from klamm.cli.ready_file import write_ready
 from klamm.cli.rolling_restart import Health, RollingRestart, check_health
 from klamm.launch.child import NodeProcess
@@ -177,7 +177,7 @@ class Supervisor:
         brokers = [node for node in self.runner.nodes if "broker" in node.plan.roles]
         addresses = [parse_address(node.plan.address_for_nodes or node.serving.address) for node in brokers]
         plan = brokers[0].plan
-        access = Access(login=node_login(secret_from(plan.environ))) if plan.address_for_nodes else OPEN
+        access = ClientSecurity(login=node_login(secret_from(plan.environ))) if plan.address_for_nodes else OPEN
         return await check_health([address for address in addresses if address is not None], access)
 
     def _notify(self, *, is_first: bool = False) -> None:

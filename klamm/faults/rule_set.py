@@ -47,7 +47,7 @@ class Candidate(NamedTuple):
     items: frozenset[Item] | None
 
 
-class Match(NamedTuple):
+class RuleMatch(NamedTuple):
     """The result of matching one request against all rules.
 
     `missed` lists the rules that match the header but not the body. `request`, `whole` and `items` are only set if the
@@ -95,7 +95,7 @@ class RuleSet:
         for rule in new_rules:
             rule.seed_from(self._entropy)
 
-    def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1) -> Match:
+    def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1) -> RuleMatch:
         key, version = request.api_key, request.version
         header = key, version, request.client_id, connection_id, node_id
         matching = [rule for rule in self.rules if rule.matches_header(*header)]
@@ -104,11 +104,11 @@ class RuleSet:
         message = request.decoded_request() if has_body or is_repaired else None
         if message is None:
             plain = [Candidate(rule, None) for rule in matching if not rule.needs_body]
-            return Match(plain, [], None, None, [], is_repaired=False)
+            return RuleMatch(plain, [], None, None, [], is_repaired=False)
         if is_repaired:
             message = self.sessions.repaired(connection_id, message)
         whole = self.sessions.whole(connection_id, message)
-        match = Match([], [], message, whole, items_of(whole, self._names), is_repaired)
+        match = RuleMatch([], [], message, whole, items_of(whole, self._names), is_repaired)
         for rule in matching:
             if any(map(rule.matches_item, match.items)):
                 items = failing_items(rule, whole, version, match.items) if rule.do == rules.ERROR else None
@@ -118,7 +118,7 @@ class RuleSet:
         return match
 
     def item_errors(
-        self, connection_id: int, match: Match, version: int, applied: Sequence[Candidate]
+        self, connection_id: int, match: RuleMatch, version: int, applied: Sequence[Candidate]
     ) -> ItemErrors | None:
         """Build the per-item errors of the applied rules, or return None if no rule fails individual items."""
         failing = [(rule, items) for rule, items in applied if items is not None]

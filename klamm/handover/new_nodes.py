@@ -17,7 +17,7 @@ from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
 from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
 from klamm.handover.local_nodes import commands, ensure_running, failure
 from klamm.handover.node_access import admit_nodes, check_access, check_quorum, name_handlers
-from klamm.handover.node_settings import PLACE, Settings, inherited
+from klamm.handover.node_settings import NODE_IDENTITY, Settings, inherited
 from klamm.handover.options import KAFKA, HandOverOptions, NewNode, TargetCluster
 from klamm.kproto.errors import KafkaError
 from klamm.launch.ports import is_free
@@ -205,7 +205,7 @@ def _place(
             LISTENERS: _listed(new | bound),
             ADVERTISED: _listed(advertised),
             "log.dirs": ",".join(str(folder_of(options, node_id) / name) for name in folders),
-            **{name: text for name, text in model.items() if name not in PLACE},
+            **{name: text for name, text in model.items() if name not in NODE_IDENTITY},
         }
     return placed
 

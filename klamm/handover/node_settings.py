@@ -27,7 +27,7 @@ from klamm.server.config.values import render, split_list
 
 Settings = dict[str, str]
 
-PLACE: Final = frozenset({
+NODE_IDENTITY: Final = frozenset({
     "process.roles", "node.id", "broker.id", "listeners", "advertised.listeners", "log.dirs", "log.dir",
     "metadata.log.dir", "cordoned.log.dirs", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
     AUTO_JOIN,
@@ -55,7 +55,7 @@ def inherited(
 ) -> dict[int, Settings]:
     """Return the settings that a new node inherits from each old broker, by broker id.
 
-    `described` has the DescribeConfigs results, with synonyms. The settings in `PLACE` are returned unchanged.
+    `described` has the DescribeConfigs results, with synonyms. The settings in `NODE_IDENTITY` are returned unchanged.
     """
     counts = Counter(partition.topic for partition in state.partitions)
     # Coordinators are chosen by the configured partition count, so the setting must match the existing topic.
@@ -105,7 +105,7 @@ def _own(
                 )
         elif _STATIC_SOURCE in layers:
             own[entry.name] = layers[_STATIC_SOURCE]
-        elif key is not None and not isinstance(key.default, Required) and entry.name not in PLACE:
+        elif key is not None and not isinstance(key.default, Required) and entry.name not in NODE_IDENTITY:
             default = layers.get(configs.DEFAULT_SOURCE)
             if default and default != render(key.default, key.type):  # an older Kafka release's default
                 own[entry.name] = default
@@ -114,7 +114,7 @@ def _own(
 
 def _is_wanted(name: str, text: str | None, options: HandOverOptions, target: TargetCluster) -> bool:
     """Return whether the new nodes inherit this setting. If not, add a note with the reason."""
-    if name in PLACE:
+    if name in NODE_IDENTITY:
         return True
     key, reason = prefixed_key(name), ""
     if name in definitions(BROKER_QUOTA):
@@ -162,7 +162,9 @@ def _with_absolute_paths(settings: Settings, options: HandOverOptions, target: T
 
 def _compare(settings: Mapping[int, Settings], options: HandOverOptions, target: TargetCluster) -> None:
     """Add a note or an obstacle for each setting that differs between the old brokers."""
-    for name in sorted({name for each in settings.values() for name in each} - PLACE - options.overrides.keys()):
+    for name in sorted(
+        {name for each in settings.values() for name in each} - NODE_IDENTITY - options.overrides.keys()
+    ):
         values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
         if len(set(values.values())) > 1:
             listed = ", ".join(f"{text} on {node_id}" for node_id, text in values.items())

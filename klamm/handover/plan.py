@@ -27,7 +27,7 @@ Listener = tuple[str, str, int]
 _PROBE_TIMEOUT_S: Final = 10.0
 
 
-class Moves(NamedTuple):
+class ReplicaMoves(NamedTuple):
     """The current and planned replica assignments."""
 
     assigned: Mapping[TopicPartition, list[int]] = {}
@@ -58,7 +58,7 @@ class Plan:
     """The listener of each staying controller. It can be None for one that is already a voter."""
     sizes: dict[int, dict[TopicPartition, int]] = field(default_factory=dict)
     """The size in bytes of each replica, by running broker."""
-    moves: Moves = field(default_factory=Moves)
+    moves: ReplicaMoves = field(default_factory=ReplicaMoves)
     is_resumed: bool = False
 
     @property
@@ -155,11 +155,11 @@ def replica_sizes(state: ClusterState) -> Operation[dict[int, dict[TopicPartitio
 
 def next_moves(
     state: ClusterState, racks: Mapping[int, str | None], replication_factor: int | None
-) -> Operation[Moves]:
+) -> Operation[ReplicaMoves]:
     moving = yield from topics.reassignment_targets()
     assigned = {(one.topic, one.index): one.replicas for one in state.partitions} | moving
     placed = place(assigned, racks, replication_factor)
-    return Moves(assigned, moving | placed, moving.keys() - placed.keys())
+    return ReplicaMoves(assigned, moving | placed, moving.keys() - placed.keys())
 
 
 def bytes_to_copy(

@@ -29,7 +29,7 @@ from klamm.system.trees import disk_space
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
 
-_KEEPING_DATA: Final = (
+_SAFETY_SETTINGS: Final = (
     "authorizer.class.name", "log.cleanup.policy", "log.retention.bytes", "log.retention.hours",
     "log.retention.minutes", "log.retention.ms", "offsets.retention.minutes",
 )  # fmt: skip
@@ -65,7 +65,7 @@ def before_start(client: Client, plan: Plan, options: HandOverOptions, *, is_thr
         *(local_nodes.missing_programs(options) if options.is_local and plan.nodes else ()),
     ]
     if not plan.is_resumed and throttle.MARK not in plan.defaults:
-        obstacles += client.run(_others_work(plan, of_old, is_throttled))
+        obstacles += client.run(_foreign_reassignments(plan, of_old, is_throttled))
     return obstacles
 
 
@@ -176,7 +176,9 @@ def _space(node_ids: list[int], lacking: Mapping[int, int], usable: int, place: 
         )
 
 
-def _others_work(plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throttled: bool) -> Operation[list[str]]:
+def _foreign_reassignments(
+    plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throttled: bool
+) -> Operation[list[str]]:
     """Return obstacles for reassignments and throttles that this hand-over did not start."""
     obstacles = []
     is_undoing = bool(features.leaving_ids(plan.defaults))
@@ -202,7 +204,7 @@ def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -
     disks: dict[tuple[str, int], tuple[int, list[int]]] = {}
     for node in (node for node in state.nodes if node.node_id in plan.racks and BROKER in node.roles):
         new, name = (yield from settings_of(node.node_id)), f"broker {node.node_id}"
-        for key in _KEEPING_DATA if old else ():
+        for key in _SAFETY_SETTINGS if old else ():
             written = files.get(node.node_id, {}).get(key, old.get(key, "")).replace(" ", "")
             if new.get(key, "") not in (old.get(key, ""), written):
                 values = f"{new.get(key) or 'no value'}, and the old ones have {old.get(key) or 'no value'}"

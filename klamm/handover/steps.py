@@ -37,9 +37,9 @@ _PAUSE_FIRST_S, _PAUSE_MAX_S = 0.05, 0.5
 _GONE_S: Final = 2.0
 """A node that has not fetched the metadata log for this long is considered down. Running nodes fetch twice a second."""
 _RATE_WINDOW_S: Final = 30.0
-_PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
+_TRANSIENT_ERRORS: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
 """Errors that occur while nodes join or leave, and are retried in addition to Kafka's retriable ones."""
-_OVERTAKEN: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
+_STALE_METADATA_ERRORS: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
 """Errors from reassigning a partition that has changed since the broker described it."""
 
 
@@ -231,7 +231,7 @@ class HandOver:
         if starting:
             request = topics.reassign({key: targets[key] for key in starting}, keeps_count=factor is None)
             for (topic, index), error in self.client.run(request).items():
-                if error.code not in _OVERTAKEN:
+                if error.code not in _STALE_METADATA_ERRORS:
                     raise KafkaError(error.code, f"{topic}-{index} cannot move: {error.message}")
                 del targets[topic, index]
         needed = self.plan.racks.keys() | {node_id for one in left if one.is_offline for node_id in one.replicas}
@@ -377,7 +377,9 @@ class HandOver:
             except Waiting as raised:
                 waiting = raised
             except KafkaError as error:
-                if isinstance(error, Refused) or not (error.code in _PASSING or errors.info(error.code).retriable):
+                if isinstance(error, Refused) or not (
+                    error.code in _TRANSIENT_ERRORS or errors.info(error.code).retriable
+                ):
                     raise
                 waiting = Waiting(f"trying again: {failure_text(error)}")
                 self.close()

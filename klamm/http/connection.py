@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-class Limits(NamedTuple):
+class HttpLimits(NamedTuple):
     """The size, time and connection limits of an HTTP server. The defaults are far above what ordinary clients need."""
 
     header_bytes: int = 65536
@@ -64,7 +64,7 @@ class HttpConnection(asyncio.Protocol):
         self,
         handler: Handler,
         clock: Clock,
-        limits: Limits,
+        limits: HttpLimits,
         closed: Callable[[HttpConnection], None],
         memory: BodyMemory | None = None,
         host: str = "",

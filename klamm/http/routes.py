@@ -15,7 +15,7 @@ class InvalidPathError(ValueError):
     """A path with an empty or undecodable segment, or with control characters."""
 
 
-class Found(NamedTuple, Generic[H]):
+class RouteMatch(NamedTuple, Generic[H]):
     """A route that matches a path. `handler` is None if the route does not support the method."""
 
     handler: H | None
@@ -54,7 +54,7 @@ class Routes(Generic[H]):
                 node = node.fixed.setdefault(segment, _Node())
         node.methods[method] = handler
 
-    def find(self, method: str, path: str) -> Found[H] | None:
+    def find(self, method: str, path: str) -> RouteMatch[H] | None:
         """Return the route for a percent-encoded path, or None.
 
         A trailing slash is ignored. Raises InvalidPathError.
@@ -63,7 +63,7 @@ class Routes(Generic[H]):
         if match is None:
             return None
         node, names = match
-        return Found(node.methods.get(method), names, list(node.methods))
+        return RouteMatch(node.methods.get(method), names, list(node.methods))
 
 
 def split_path(path: str) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from klamm.http.connection import BodyMemory, HttpConnection, Limits
+from klamm.http.connection import BodyMemory, HttpConnection, HttpLimits
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
@@ -21,12 +21,12 @@ class HttpServer:
         network: Network,
         clock: Clock,
         handler: Handler,
-        limits: Limits | None = None,
+        limits: HttpLimits | None = None,
         tls: TlsContext | None = None,
     ) -> None:
         """Create the server. `tls` is None for plain HTTP."""
         self._network, self._clock, self._handler = network, clock, handler
-        self._limits, self._tls = limits or Limits(), tls
+        self._limits, self._tls = limits or HttpLimits(), tls
         self._listening: Listening | None = None
         self._host = ""
         self._connections: set[HttpConnection] = set()

@@ -19,7 +19,7 @@ _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "h
 """The host names in every broker certificate: localhost, and names that are common in container networks."""
 
 
-class Files(NamedTuple):
+class CertificateFiles(NamedTuple):
     """The paths of the PEM files, and of the PKCS #12 stores for Java, whose password is STORE_PASSWORD."""
 
     authority: Path
@@ -30,19 +30,19 @@ class Files(NamedTuple):
     client_store: Path
 
     @classmethod
-    def of(cls, folder: Path) -> Files:
+    def of(cls, folder: Path) -> CertificateFiles:
         names = "ca.pem", "server.pem", "client.pem", "client.key", "truststore.p12", "client.p12"
         return cls(*(folder / name for name in names))
 
 
-def certificates(folder: Path, host: str, user: str, *others: str) -> Files:
+def certificates(folder: Path, host: str, user: str, *others: str) -> CertificateFiles:
     """Return the certificate files in `folder`, creating them if they are missing, expired or not valid for `host`.
 
     `user` is the name in the client certificate. Each name in `others` gets a file NAME.pem with a key and a
     certificate. Raises ConfigError instead of overwriting files that klamm did not create.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
-    files = Files.of(folder)
+    files = CertificateFiles.of(folder)
     if not all(path.exists() for path in files) or not _is_valid(files.server, hosts):
         refuse_foreign(path for path in files if path.exists() and not _is_klamms(path, files))
         more = [folder / f"{name}.pem" for name in others]
@@ -50,7 +50,7 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Files:
     return files
 
 
-def _is_klamms(path: Path, files: Files) -> bool:
+def _is_klamms(path: Path, files: CertificateFiles) -> bool:
     """Return whether klamm may overwrite a file: it is empty, or has only certificates from klamm's CA or their key."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -102,7 +102,7 @@ def _now() -> datetime.datetime:
     return datetime.datetime.fromtimestamp(StoppedClock().time_ms() // 1000, datetime.UTC)
 
 
-def _create(files: Files, hosts: list[str], user: str, others: list[Path]) -> None:
+def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[Path]) -> None:
     from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, pkcs12
 
     authority_key, authority = _certificate(_AUTHORITY, None, [])

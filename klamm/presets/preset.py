@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from klamm.kproto.request import ANONYMOUS
-from klamm.presets.certificates import Files, certificates
+from klamm.presets.certificates import CertificateFiles, certificates
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.sources.profiles import CONTROLLER
@@ -37,7 +37,7 @@ class Preset(NamedTuple):
     mechanism: str
     """The SASL mechanism, or "" without SASL."""
     settings: dict[str, str]
-    files: Files | None
+    files: CertificateFiles | None
     """The certificate files, or None without TLS."""
     has_client_certificate: bool
     token_url: str = ""

@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
     from klamm.kproto.schema import Message
     from klamm.proxy.exchange import Exchange
-    from klamm.proxy.lane import Held, Lane
+    from klamm.proxy.lane import Lane, QueueSlot
     from klamm.runtime.entropy import Entropy
 
 _SIZE: Final = struct.Struct(">i")
 
 
-class Next(Enum):
+class RequestAction(Enum):
     """What happens to a request after the rules were applied to it."""
 
     FORWARD = 1
@@ -44,11 +44,11 @@ class Faults:
     def __init__(self, initial_rules: Sequence[Rule], entropy: Entropy, names: TopicNames) -> None:
         self.rules = RuleSet(initial_rules, entropy, names)
         self._entropy = entropy
-        self._held: list[tuple[Rule, Lane, Held]] = []
-        self._delayed: dict[Held, tuple[Rule, Lane]] = {}
+        self._held: list[tuple[Rule, Lane, QueueSlot]] = []
+        self._delayed: dict[QueueSlot, tuple[Rule, Lane]] = {}
         self.node_ids: dict[Address, int] = {}
         self._paused_apis: Collection[int] | None = ()
-        self._paused: list[tuple[int | None, Lane, Held]] = []
+        self._paused: list[tuple[int | None, Lane, QueueSlot]] = []
 
     def pause(self, api_keys: Collection[int] | None) -> None:
         """Hold back requests of these APIs (None: all), and release waiting requests of other APIs."""
@@ -101,31 +101,31 @@ class Faults:
                 exchange.version
             )
 
-    def on_request(self, exchange: Exchange) -> Next:
+    def on_request(self, exchange: Exchange) -> RequestAction:
         """Decide whether the exchange's rule forwards, answers or drops the request, or closes the connection."""
         rule = exchange.rule
         assert rule is not None
         if rule.do == rules.ERROR:
             return self._respond_with_error(exchange, rule)
         if rule.withholds_request:
-            return Next.CLOSE if rule.do == rules.CLOSE else Next.DROP
-        return Next.FORWARD
+            return RequestAction.CLOSE if rule.do == rules.CLOSE else RequestAction.DROP
+        return RequestAction.FORWARD
 
-    def _respond_with_error(self, exchange: Exchange, rule: Rule) -> Next:
+    def _respond_with_error(self, exchange: Exchange, rule: Rule) -> RequestAction:
         items = exchange.item_errors
         if exchange.api is None or (rule.is_forwarded if items is None else items.rest is not None):
-            return Next.FORWARD
+            return RequestAction.FORWARD
         if not exchange.has_response:  # as in Kafka, the only way to report an error with acks=0
-            return Next.CLOSE
+            return RequestAction.CLOSE
         response = None if items is None else items.added_to(None)
         if response is None and (request := exchange.decoded_request()) is not None:
             response = injected_response(request, exchange.api, exchange.version, rule.error)
         if response is None:
-            return Next.FORWARD  # the error is injected into the server's response instead
+            return RequestAction.FORWARD  # the error is injected into the server's response instead
         header = _SIZE.pack(exchange.correlation_id) + bytes(exchange.api.response_header_version(exchange.version))
         exchange.own_response = header + response.encode(exchange.version)
         exchange.fault = f"{rule.name} (not sent to the server)"
-        return Next.RESPOND
+        return RequestAction.RESPOND
 
     def send_request(self, exchange: Exchange, lane: Lane, chunks: Chunks) -> bool:
         """Send a request with its rule's effect.
@@ -144,7 +144,7 @@ class Faults:
         self._send(rule, lane, lane.hold(), chunks)
         return True
 
-    def send_response(self, exchange: Exchange, lane: Lane, held: Held, chunks: Chunks) -> None:
+    def send_response(self, exchange: Exchange, lane: Lane, held: QueueSlot, chunks: Chunks) -> None:
         """Send a response in its reserved slot, with its rule's effect."""
         rule = exchange.rule
         assert rule is not None
@@ -173,7 +173,7 @@ class Faults:
             return chunks
         return (_SIZE.pack(response.start + len(body)), frame[: response.start], body)
 
-    def _send(self, rule: Rule, lane: Lane, held: Held, chunks: Chunks) -> None:
+    def _send(self, rule: Rule, lane: Lane, held: QueueSlot, chunks: Chunks) -> None:
         effect = effect_on(rule, chunks, self._entropy)
         held.data, held.bytes_per_s, held.close_after = effect.chunks, effect.bytes_per_s, effect.closes_connection
         if effect.delay_ms or effect.bytes_per_s:
@@ -185,7 +185,7 @@ class Faults:
         else:
             lane.ready(held)
 
-    def _note_delay(self, rule: Rule, lane: Lane, held: Held) -> None:
+    def _note_delay(self, rule: Rule, lane: Lane, held: QueueSlot) -> None:
         while self._delayed:  # forget the oldest ones that have been sent
             oldest, (_, its_lane) = next(iter(self._delayed.items()))
             if not (its_lane.is_closed or (oldest.is_ready and not oldest.bytes_per_s)):

@@ -15,7 +15,7 @@ LANE_BYTES_MAX: Final = 4 * 1024 * 1024
 _TICK_MS: Final = 20.0
 
 
-class Held:
+class QueueSlot:
     """A reserved slot in a lane's queue. `data` may change until `Lane.ready` is called."""
 
     __slots__ = ("bytes_per_s", "close_after", "data", "is_ready")
@@ -38,7 +38,7 @@ class Lane:
         self, clock: Clock, write: Callable[[Chunks], None], close: Callable[[], None], drained: Callable[[], None]
     ) -> None:
         self._clock, self._write, self._close, self._drained = clock, write, close, drained
-        self._queue: deque[Held] = deque()
+        self._queue: deque[QueueSlot] = deque()
         self._out: list[bytes | bytearray | memoryview] = []
         self._is_ticking = False
         self.is_closed = False
@@ -58,22 +58,22 @@ class Lane:
         if not self._queue:
             self._out += chunks
             return
-        held = Held()
+        held = QueueSlot()
         held.data, held.is_ready = chunks, True
         self._queue.append(held)
 
-    def hold(self) -> Held:
+    def hold(self) -> QueueSlot:
         """Reserve a slot in the queue. Set its `data` later, then call `ready`."""
-        held = Held()
+        held = QueueSlot()
         self._queue.append(held)
         return held
 
-    def ready(self, held: Held) -> None:
+    def ready(self, held: QueueSlot) -> None:
         """Mark a slot as ready. It is sent once all earlier slots have been sent."""
         held.is_ready = True
         self.flush()
 
-    def ready_after(self, held: Held, delay_ms: float) -> None:
+    def ready_after(self, held: QueueSlot, delay_ms: float) -> None:
         """Call `ready` after a delay."""
         self._clock.call_later(delay_ms, lambda: self.ready(held))
 

@@ -17,8 +17,8 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import Chunks, FrameReader, SpareBuffers
 from klamm.proxy.addresses import Address, endpoints, has_addresses, replace_addresses
 from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
-from klamm.proxy.faults import Next
-from klamm.proxy.lane import LANE_BYTES_MAX, Held, Lane
+from klamm.proxy.faults import RequestAction
+from klamm.proxy.lane import LANE_BYTES_MAX, Lane, QueueSlot
 from klamm.proxy.side import LANE, Side
 from klamm.runtime.tasks import spawn
 
@@ -99,7 +99,7 @@ class Link:
             self._host.watcher.on_open(self)
         self._start_task(self._connect(self._to_server.hold()))
 
-    async def _connect(self, until_connected: Held) -> None:
+    async def _connect(self, until_connected: QueueSlot) -> None:
         try:
             await self._host.network.connect(lambda: self._server, *self.to)
         except OSError as error:
@@ -217,10 +217,10 @@ class Link:
         if host.watcher is not None:
             host.watcher.on_request(self, exchange)
         faults = host.faults if exchange.rule is not None else None
-        if faults is not None and (next_step := faults.on_request(exchange)) is not Next.FORWARD:
-            if next_step is Next.CLOSE:
+        if faults is not None and (next_step := faults.on_request(exchange)) is not RequestAction.FORWARD:
+            if next_step is RequestAction.CLOSE:
                 self.close()
-            elif next_step is Next.RESPOND:
+            elif next_step is RequestAction.RESPOND:
                 self.pending.append(exchange)
             self._send_own_responses()
             return
@@ -286,7 +286,7 @@ class Link:
             pending.popleft()
         return pending.popleft()
 
-    def _send_response(self, exchange: Exchange, chunks: Chunks, held: Held | None = None) -> None:
+    def _send_response(self, exchange: Exchange, chunks: Chunks, held: QueueSlot | None = None) -> None:
         faults = self._host.faults
         if exchange.rule is not None and faults is not None:
             faults.send_response(exchange, self._to_client, held or self._to_client.hold(), chunks)
@@ -333,7 +333,7 @@ class Link:
         data: bytes | memoryview,
         response: DecodedResponse,
         addresses: list[Address],
-        held: Held,
+        held: QueueSlot,
     ) -> None:
         try:
             for address in addresses:

@@ -157,7 +157,7 @@ class Text(str):
         return text
 
 
-class Names:
+class NormalizedNames:
     """The variables assigned while normalizing one test case's responses from one broker."""
 
     def __init__(self, port: int, data_dir: str, case: str = "", *, now_ms: Sequence[float] = ()) -> None:
@@ -223,7 +223,7 @@ class Names:
         return _NUMBER_IN_TEXT.sub(number, words.replace(self.data_dir, "<data dir>") if self.data_dir else words)
 
 
-def normal_form(message: Message, version: int, names: Names) -> Json:
+def normal_form(message: Message, version: int, names: NormalizedNames) -> Json:
     """Convert a message to JSON, with broker-specific values replaced by variables."""
     schema = message.__schema__
     api = schema.name.removesuffix("Response")  # requests have no unordered lists
@@ -242,7 +242,7 @@ def texts_in(form: Json, path: str = "") -> Iterator[tuple[str, str]]:
             yield from texts_in(value, f"{path}[{index}]")
 
 
-def _value(api: str, field: str, value: Json, names: Names) -> Json:
+def _value(api: str, field: str, value: Json, names: NormalizedNames) -> Json:
     if isinstance(value, dict):
         return _struct(api, value, names)
     if isinstance(value, list):
@@ -264,7 +264,7 @@ def _value(api: str, field: str, value: Json, names: Names) -> Json:
     return value
 
 
-def _struct(api: str, form: Mapping[str, Json], names: Names) -> Json:
+def _struct(api: str, form: Mapping[str, Json], names: NormalizedNames) -> Json:
     if form.get("name") and form.get("topicId", ZERO_ID) != ZERO_ID:
         names.call("id of", form["topicId"], form["name"])
     out = {key: _value(api, key, value, names) for key, value in form.items()}
@@ -285,32 +285,32 @@ def _sort_key(item: Json) -> tuple[str, str]:
     return identity(item), repr(item)
 
 
-def _topic_id(value: str, names: Names) -> str:
+def _topic_id(value: str, names: NormalizedNames) -> str:
     return value if value == ZERO_ID else names.name("id of", value)
 
 
-def _member(value: str | None, names: Names) -> str | None:
+def _member(value: str | None, names: NormalizedNames) -> str | None:
     match = _MEMBER.fullmatch(value) if value else None
     return names.name(f"member of {match[1]}", value) if match else value
 
 
-def _node(value: Json, names: Names) -> Json:
+def _node(value: Json, names: NormalizedNames) -> Json:
     is_own = (value == names.node_id and names.node_id >= 0) or value in names.brokers
     return "<node>" if is_own and value is not True else value
 
 
-def _port(value: int, names: Names) -> Json:
+def _port(value: int, names: NormalizedNames) -> Json:
     if value == names.port or any(value == port for _, port in names.brokers.values()):
         return "<port>"
     return "<controller port>" if value == names.controller_port and value > 0 else value
 
 
-def _host(value: str | None, names: Names) -> str | None:
+def _host(value: str | None, names: NormalizedNames) -> str | None:
     is_own = value == names.host or any(value == host for host, _ in names.brokers.values())
     return "<host>" if value and is_own else value
 
 
-def _records(value: str | None, names: Names) -> Json:
+def _records(value: str | None, names: NormalizedNames) -> Json:
     """Normalize record batches to their decoded content, because compressed bytes depend on the compressor."""
     if not value:
         return value
@@ -333,7 +333,7 @@ def _records(value: str | None, names: Names) -> Json:
     return {"batches": shown, "records": rows, "cut": len(data) != complete}
 
 
-RULES: dict[str, Callable[[Any, Names], Json]] = {
+RULES: dict[str, Callable[[Any, NormalizedNames], Json]] = {
     "topicId": _topic_id,
     "clusterId": lambda value, names: value and names.name("cluster", value),
     "port": _port,

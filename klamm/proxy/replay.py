@@ -22,7 +22,7 @@ from klamm.proxy import trace as kinds
 from klamm.proxy.addresses import Address, endpoints, has_addresses
 from klamm.proxy.comparison import ABSENT, walk
 from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
-from klamm.proxy.normalize import Json, Names, normal_form
+from klamm.proxy.normalize import Json, NormalizedNames, normal_form
 from klamm.proxy.replay_connection import ReplayConnection
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace
@@ -78,7 +78,7 @@ class Comparison(NamedTuple):
     differences: list[tuple[str, Json, Json]]
 
 
-class Result(NamedTuple):
+class ReplayResult(NamedTuple):
     """The result of a replay.
 
     `settled` counts the responses in which only the recording has a temporary error. `left_out` counts unsent requests.
@@ -126,14 +126,14 @@ class Replay:
         self._sent: dict[tuple[int, int], bytes] = {}
         self._addresses: dict[Address, Address] = {_address(trace.to): to}
         ends = [trace.began_ms, trace.began_ms + (trace.events[-1].at_ms if trace.events else 0)]
-        self._names = Names(_PORT, "", now_ms=[*ends, clock.time_ms()])
+        self._names = NormalizedNames(_PORT, "", now_ms=[*ends, clock.time_ms()])
         self._used_apis = {event.fields.get("api") for event in trace.events if event.kind == kinds.REQUEST}
         self._not_served = set(_not_served(trace.events))
         self._topics_last_seen = _topics_last_seen(trace)
         self._comparisons: list[Comparison] = []
         self._settled = self._left_out = self._retries = 0
 
-    async def run(self) -> Result:
+    async def run(self) -> ReplayResult:
         """Replay everything. Raises OSError if the server cannot be reached, KafkaError if it needs another login."""
         last: Event | None = None
         try:
@@ -151,7 +151,7 @@ class Replay:
         finally:
             for connection in self._connections.values():
                 connection.close()
-        return Result(self._comparisons, self._settled, self._left_out, self._retries)
+        return ReplayResult(self._comparisons, self._settled, self._left_out, self._retries)
 
     # -- events --
 
@@ -369,7 +369,7 @@ def _topics_last_seen(trace: Trace) -> dict[str, int]:
     return seen
 
 
-def summary(result: Result) -> dict[str, Any]:
+def summary(result: ReplayResult) -> dict[str, Any]:
     """Return the totals of a replay, for the JSON output."""
     return {
         "answers": len(result.comparisons),
@@ -381,7 +381,7 @@ def summary(result: Result) -> dict[str, Any]:
     }
 
 
-def difference_lines(result: Result) -> list[str]:
+def difference_lines(result: ReplayResult) -> list[str]:
     """Return one line per difference. Identical lines are merged, with a count."""
     lines: Counter[str] = Counter()
     first: dict[str, str] = {}

@@ -60,7 +60,7 @@ _IDENTITY: Final = (
 _PARTITION: Final = ("partition_index", "partition", "index")
 
 
-class Place(NamedTuple):
+class ValueScope(NamedTuple):
     """The group, topic and partition that a struct belongs to, as far as known."""
 
     group: str = ""
@@ -86,9 +86,9 @@ class Variables:
 
     def to_current(self, request: Message) -> None:
         """Replace the recorded values in a request with the current ones, in place."""
-        self._replace(request, "", Place(_group(request)))
+        self._replace(request, "", ValueScope(_group(request)))
 
-    def _replace(self, struct: Struct, parent: str, place: Place) -> None:
+    def _replace(self, struct: Struct, parent: str, place: ValueScope) -> None:
         place = self._place(struct, parent, place)
         for field in struct.__schema__.fields:
             value = getattr(struct, field.name)
@@ -115,9 +115,9 @@ class Variables:
         if response.__schema__.name == "MetadataResponse":
             self.names.learn(recorded)
         api = response.__schema__.name.removesuffix("Response")
-        self._back(api, recorded, response, "", Place(_group(request) if request is not None else ""))
+        self._back(api, recorded, response, "", ValueScope(_group(request) if request is not None else ""))
 
-    def _back(self, api: str, recorded: Struct, response: Struct, parent: str, place: Place) -> None:
+    def _back(self, api: str, recorded: Struct, response: Struct, parent: str, place: ValueScope) -> None:
         place = self._place(recorded, parent, place)
         for field in recorded.__schema__.fields:
             old, new = getattr(recorded, field.name), getattr(response, field.name)
@@ -149,7 +149,7 @@ class Variables:
             return old
         return self._recorded.get((kind, scope, new), new)
 
-    def _offset_back(self, field: Field, old: int, new: int, response: Struct, place: Place) -> None:
+    def _offset_back(self, field: Field, old: int, new: int, response: Struct, place: ValueScope) -> None:
         if new < 0 or old < 0 or place.topic is None:
             return
         where = (place.topic, place.partition)
@@ -157,11 +157,11 @@ class Variables:
             self._shifts[where] = new - old
         setattr(response, field.name, new - self._shift(place))
 
-    def _records_back(self, data: Any, place: Place) -> Any:
+    def _records_back(self, data: Any, place: ValueScope) -> Any:
         producers = {now: old for old, now in self.mapped("producer").items()}
         return _with_producers(data, producers, -self._shift(place))
 
-    def _shift(self, place: Place) -> int:
+    def _shift(self, place: ValueScope) -> int:
         return self._shifts.get((place.topic or "", place.partition), 0)
 
     def _pairs(self, api: str, field: Field, old: Any, new: Any) -> list[tuple[Any, Any]]:
@@ -190,13 +190,13 @@ class Variables:
             parts.append(f"{name}={_plain(value)!r}")
         return ",".join(parts)
 
-    def _place(self, struct: Struct, parent: str, place: Place) -> Place:
+    def _place(self, struct: Struct, parent: str, place: ValueScope) -> ValueScope:
         topic = topic_of(struct, parent, self.names)
         group = getattr(struct, "group_id", None)
         partition = next(
             (value for name in _PARTITION if type(value := getattr(struct, name, None)) is int), place.partition
         )
-        return Place(group if isinstance(group, str) and group else place.group, topic or place.topic, partition)
+        return ValueScope(group if isinstance(group, str) and group else place.group, topic or place.topic, partition)
 
 
 def _group(message: Message) -> str:
@@ -204,7 +204,7 @@ def _group(message: Message) -> str:
     return group if isinstance(group, str) else ""
 
 
-def _scope(kind: str, place: Place) -> Any:
+def _scope(kind: str, place: ValueScope) -> Any:
     if kind == _BY_GROUP:
         return place.group
     return (place.topic, place.partition) if kind == _BY_PARTITION else ""

@@ -51,7 +51,7 @@ class Scheduler:
             waits_for = next(work)
         except StopIteration as done:
             return done.value  # type: ignore[no-any-return]
-        long = _Long(self, scope, work)
+        long = _RunningWork(self, scope, work)
         long.continue_after(waits_for)
         return long.reply
 
@@ -116,7 +116,7 @@ class Scope:
         self.is_closed = True
 
 
-class _Long(Generic[R]):
+class _RunningWork(Generic[R]):
     """A `Work` generator that needs more than one step."""
 
     __slots__ = ("reply", "scope", "steps", "work")

@@ -55,7 +55,7 @@ def sharing_process(*, uses_files: bool) -> Iterator[None]:
     with _STATE.lock:
         if sys.platform != "win32" and not _STATE.watches_forks:
             _STATE.watches_forks = True
-            os.register_at_fork(before=_before_fork, after_in_parent=_await_child, after_in_child=_leave_sockets)
+            os.register_at_fork(before=_before_fork, after_in_parent=_await_child, after_in_child=_drop_sockets)
         limit = SYSTEM.descriptor_limit()
         if not _STATE.count or limit != _STATE.raised_limit:
             _STATE.former_limit = limit
@@ -100,7 +100,7 @@ def _await_child() -> None:
             parent.recv(1)
 
 
-def _leave_sockets() -> None:
+def _drop_sockets() -> None:
     """Drop klamm's sockets in the child. Each descriptor is replaced, not closed, as its object will close it."""
     _STATE.lock = threading.Lock()  # another thread may have held it
     inherited = [number for number, own in _STATE.sockets.items() if own.fileno() == number]

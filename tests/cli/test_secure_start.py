@@ -31,7 +31,7 @@ from klamm.launch.plan import plan_cluster
 from klamm.launch.ports import Ports
 from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
-from klamm.presets.certificates import Files, certificates
+from klamm.presets.certificates import CertificateFiles, certificates
 from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
 from klamm.runtime.clock import SystemClock
@@ -98,7 +98,7 @@ def contents(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
-@pytest.mark.parametrize("name", [*(path.name for path in Files.of(Path())), "issuer.key", "issuer.json"])
+@pytest.mark.parametrize("name", [*(path.name for path in CertificateFiles.of(Path())), "issuer.key", "issuer.json"])
 @pytest.mark.parametrize("is_beside_klamms", [False, True])
 def test_keys_of_the_user_are_not_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, is_beside_klamms: bool

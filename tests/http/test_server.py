@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from klamm.http.connection import HttpConnection, Limits
+from klamm.http.connection import HttpConnection, HttpLimits
 from klamm.http.content_encoding import accepts_gzip, inflated
 from klamm.http.message import Request, Response, pipeline
 from klamm.http.server import HttpServer
@@ -22,7 +22,7 @@ from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
 from tests.clock import FakeClock
 
-LIMITS = Limits(header_bytes=2000, body_bytes=1000, all_bodies_bytes=1500, connections=3)
+LIMITS = HttpLimits(header_bytes=2000, body_bytes=1000, all_bodies_bytes=1500, connections=3)
 
 
 class Site:
@@ -352,7 +352,7 @@ class FakeTransport:
 
 
 def connected(clock: FakeClock, site: Site) -> tuple[HttpConnection, Any]:
-    connection = HttpConnection(site, clock, Limits(request_ms=1000, idle_ms=5000), lambda ended: None)
+    connection = HttpConnection(site, clock, HttpLimits(request_ms=1000, idle_ms=5000), lambda ended: None)
     transport: Any = FakeTransport()
     connection.connection_made(transport)
     return connection, transport

@@ -9,7 +9,7 @@ from compat.kit.differential.known import KNOWN, alternatives, explanation
 from compat.kit.differential.run import Step
 from compat.kit.differential.texts import TextCard
 from compat.kit.pages import DOCS, anchor
-from klamm.proxy.normalize import Names
+from klamm.proxy.normalize import NormalizedNames
 from klamm.server.config.sources.profiles import PROFILES, TEST
 
 
@@ -95,7 +95,7 @@ def test_messages_are_compared_but_for_the_order_of_sets(klamm, kafka, is_equal)
 
 
 def test_a_message_has_variables_for_what_belongs_to_one_broker():
-    names = Names(9092, "/data", now_ms=[1_800_000_000_000])
+    names = NormalizedNames(9092, "/data", now_ms=[1_800_000_000_000])
     names.call("id of", "qTb5wR0SQ1ODMVVvRz3PYA", "t")
     names.name("producer", 7)
     words = "qTb5wR0SQ1ODMVVvRz3PYA in /data/t-0 at :9092, producer 7 has 7 at 1800000000123 within [100, 160]"

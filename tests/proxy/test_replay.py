@@ -15,7 +15,7 @@ from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.proxy.playback import TraceClock, play_back
 from klamm.proxy.printer import Printer
-from klamm.proxy.replay import Replay, Result, difference_lines, summary
+from klamm.proxy.replay import Replay, ReplayResult, difference_lines, summary
 from klamm.proxy.trace import Trace, TraceError, read_trace
 from klamm.proxy.variables import Variables
 from klamm.runtime.clock import SystemClock
@@ -53,17 +53,17 @@ def fresh() -> Iterator[Cluster]:
         yield cluster
 
 
-def replay(trace: Trace, to: str, timeout_ms: float = 20000) -> Result:
+def replay(trace: Trace, to: str, timeout_ms: float = 20000) -> ReplayResult:
     host, _, port = to.rpartition(":")
 
-    async def replayed() -> Result:
+    async def replayed() -> ReplayResult:
         clock = SystemClock(asyncio.get_running_loop())
         return await Replay(trace, (host, int(port)), network=TcpNetwork(), clock=clock, timeout_ms=timeout_ms).run()
 
     return asyncio.run(replayed())
 
 
-def disturbed(cluster: Cluster, lines: list[str], *rules: Rule, **more: float) -> Result:
+def disturbed(cluster: Cluster, lines: list[str], *rules: Rule, **more: float) -> ReplayResult:
     running = Running(cluster.bootstrap_servers, rules)
     try:
         return replay(read_trace(lines), running.address, **more)

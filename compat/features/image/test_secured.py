@@ -13,12 +13,12 @@ from compat.features.image.engine import Engine
 from compat.features.image.test_compose import running, send_and_read
 from compat.harness import kafka_jars
 from compat.harness.waiting import wait_until
-from klamm.presets.certificates import Files, certificates
+from klamm.presets.certificates import CertificateFiles, certificates
 
 pytestmark = pytest.mark.needs("java")
 
 
-def write_stores(files: Files, key_store: Path, trust_store: Path, passwords: dict[str, str]) -> None:
+def write_stores(files: CertificateFiles, key_store: Path, trust_store: Path, passwords: dict[str, str]) -> None:
     """In JKS, by Java's keytool. `passwords`: of the key, the keystore and the truststore."""
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12

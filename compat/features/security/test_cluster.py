@@ -21,7 +21,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from compat.harness import kafka_cluster
 from compat.harness.cluster import NodeTarget
 from compat.harness.klamm_cluster import KlammCluster
-from klamm.presets.certificates import STORE_PASSWORD, Files, certificates
+from klamm.presets.certificates import STORE_PASSWORD, CertificateFiles, certificates
 
 ROUNDS = 9
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 ffff".replace(" ", ""))
@@ -31,7 +31,7 @@ LOGIN = (
 )
 
 
-def settings(files: Files) -> dict[str, str]:
+def settings(files: CertificateFiles) -> dict[str, str]:
     return {
         "listener.security.protocol.map": "PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL",
         "sasl.enabled.mechanisms": "PLAIN",
@@ -54,7 +54,7 @@ def settings(files: Files) -> dict[str, str]:
     }
 
 
-def answers(files: Files) -> Callable[..., bool]:
+def answers(files: CertificateFiles) -> Callable[..., bool]:
     """In place of `answers_api_versions`: over TLS."""
     context = ssl.create_default_context(cafile=str(files.authority))
 

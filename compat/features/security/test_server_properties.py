@@ -27,7 +27,7 @@ from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
 from compat.harness.waiting import wait_until
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
-from klamm.presets.certificates import Files, certificates
+from klamm.presets.certificates import CertificateFiles, certificates
 
 TEMPLATE = Path(__file__).with_name("server.properties")
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qk"
@@ -38,7 +38,7 @@ CREDENTIALS = [
 ]
 
 
-def write_file(target: ProcessTarget, files: Files) -> Path:
+def write_file(target: ProcessTarget, files: CertificateFiles) -> Path:
     values = {
         "PORT": target.port,
         "BROKER_PORT": free_port(),
@@ -57,7 +57,7 @@ def write_file(target: ProcessTarget, files: Files) -> Path:
 class Klamm(KlammTarget):
     """Started with nothing but the file."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: CertificateFiles) -> None:
         super().__init__()
         self._file, self._is_open = write_file(self, files), answers(files)
         command = [self.python, "-m", "klamm", "format", "--config", str(self._file), "--cluster-id", CLUSTER_ID]
@@ -71,7 +71,7 @@ class Klamm(KlammTarget):
 
 
 class Kafka(KafkaTarget):
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: CertificateFiles) -> None:
         super().__init__()
         self._file, self._is_open = write_file(self, files), answers(files)
 
@@ -95,7 +95,7 @@ def error_of(action: Callable[[], Any]) -> str:
     return ""
 
 
-def limit_alice(target: ProcessTarget, files: Files) -> None:
+def limit_alice(target: ProcessTarget, files: CertificateFiles) -> None:
     """Let her write 10 KB a second."""
     access = Access(ssl.create_default_context(cafile=str(files.authority)), "SCRAM-SHA-512", "admin", "admin-secret")
     entry = AlterClientQuotasRequest.EntryData
@@ -106,7 +106,7 @@ def limit_alice(target: ProcessTarget, files: Files) -> None:
         assert wire.ask(request, 1, AlterClientQuotasResponse).entries[0].error_code == 0
 
 
-def story(target: ProcessTarget, files: Files) -> dict[str, Any]:
+def story(target: ProcessTarget, files: CertificateFiles) -> dict[str, Any]:
     """What four people see who use the broker."""
 
     def client(user: str, password: str = "") -> dict[str, Any]:

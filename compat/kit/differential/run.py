@@ -32,7 +32,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
-from klamm.proxy.normalize import Json, Names, normal_form, texts_in
+from klamm.proxy.normalize import Json, NormalizedNames, normal_form, texts_in
 from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)
@@ -230,7 +230,7 @@ class Run:
         self.case = case
         self.plan = plan
         port = int(target.bootstrap.rpartition(":")[2])
-        self.names = Names(port, "", f"{plan.token}{case}", now_ms=[time.time() * 1000])
+        self.names = NormalizedNames(port, "", f"{plan.token}{case}", now_ms=[time.time() * 1000])
         self.names.host = target.bootstrap.rpartition(":")[0]
         self.names.node_id = target.node_id
         self.server = Server(target.bootstrap, Guard(plan.prefix)) if plan.prefix else None

@@ -11,7 +11,7 @@ from compat.kit.differential.run import CLOSED, Step, batch
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataResponse
-from klamm.proxy.normalize import Names, normal_form
+from klamm.proxy.normalize import NormalizedNames, normal_form
 
 Topic = MetadataResponse.MetadataResponseTopic
 
@@ -23,7 +23,7 @@ def metadata(port: int, topic_id: bytes, code: int = 0, names: str = "ab") -> Me
 
 
 def step(message: Any, version: int, port: int = 1) -> Step:
-    return Step("Any", version, "", normal_form(message, version, Names(port, "/data")))
+    return Step("Any", version, "", normal_form(message, version, NormalizedNames(port, "/data")))
 
 
 def test_what_belongs_to_a_broker_is_no_difference() -> None:
@@ -75,15 +75,15 @@ def test_another_record_and_a_batch_that_is_cut() -> None:
 
 @pytest.mark.parametrize("same", [True, False])
 def test_variables_stand_for_the_same_thing(same: bool) -> None:
-    def joined(names: Names, member: str, leader: str) -> Step:
+    def joined(names: NormalizedNames, member: str, leader: str) -> Step:
         ids = {"x": "me-7d0d9bd5-0000-0000-0000-000000000000", "y": "me-8d0d9bd5-0000-0000-0000-000000000000"}
         answer = JoinGroupResponse(
             error_code=0, protocol_name="p", leader=ids[leader], member_id=ids[member], members=[]
         )
         return Step("JoinGroup", 5, "", normal_form(answer, 5, names))
 
-    left = [joined(Names(1, ""), "x", "x")]
-    right = [joined(Names(2, ""), "y", "y" if same else "x")]
+    left = [joined(NormalizedNames(1, ""), "x", "x")]
+    right = [joined(NormalizedNames(2, ""), "y", "y" if same else "x")]
     assert (compare("case", left, right) == []) == same
 
 

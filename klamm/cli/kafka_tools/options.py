@@ -19,7 +19,7 @@ from klamm.client.blocking import Client, Refused, Unreachable
 from klamm.kproto.release import KAFKA_VERSION
 
 if TYPE_CHECKING:
-    from klamm.cli.client_access import Access
+    from klamm.cli.client_access import ClientSecurity
 
 _API_TIMEOUT_MS: Final = 60_000
 """Kafka's default.api.timeout.ms: how long its tools wait for a broker that is still starting."""
@@ -155,12 +155,12 @@ def connect(name: str, bootstrap: str | None, config_file: str | None = None) ->
         time.sleep(PAUSE_S)
 
 
-def client_access(config_file: str | None) -> Access:
+def client_access(config_file: str | None) -> ClientSecurity:
     """Load the TLS and SASL settings from a client properties file. Raises ToolError."""
     return _access(_read(config_file), config_file)
 
 
-def _access(settings: Mapping[str, str], config_file: str | None) -> Access:
+def _access(settings: Mapping[str, str], config_file: str | None) -> ClientSecurity:
     try:
         return access_from(settings)
     except ValueError as error:

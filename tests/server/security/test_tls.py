@@ -16,7 +16,7 @@ from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
-from klamm.presets.certificates import STORE_PASSWORD, Files, certificates
+from klamm.presets.certificates import STORE_PASSWORD, CertificateFiles, certificates
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 from klamm.runtime.runtime import Runtime
@@ -37,7 +37,7 @@ CUT_OFF = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA"
 
 
 @pytest.fixture(scope="module")
-def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
+def files(tmp_path_factory: pytest.TempPathFactory) -> CertificateFiles:
     return certificates(tmp_path_factory.mktemp("tls"), "127.0.0.1", "alice")
 
 
@@ -66,7 +66,7 @@ async def user_of(node: Node, context: ssl.SSLContext) -> str:
     return str(response.principal_name)
 
 
-def stores(files: Files, folder: Path) -> dict[str, dict[str, str]]:
+def stores(files: CertificateFiles, folder: Path) -> dict[str, dict[str, str]]:
     """The same key in each form that Kafka reads."""
     pem = files.server.read_text()
     key, chain = pem[: pem.index("-----BEGIN CERT")], pem[pem.index("-----BEGIN CERT") :]
@@ -85,7 +85,7 @@ def stores(files: Files, folder: Path) -> dict[str, dict[str, str]]:
 @pytest.mark.settings("ssl.key.password", "ssl.keystore.certificate.chain")
 @pytest.mark.settings("ssl.keystore.key", "ssl.keystore.password", "ssl.keystore.type")
 @pytest.mark.parametrize("form", ["file", "text", "PKCS12", "JKS"])
-async def test_key_stores(files: Files, tmp_path: Path, form: str) -> None:
+async def test_key_stores(files: CertificateFiles, tmp_path: Path, form: str) -> None:
     """Settings: "ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.key.password",
     "ssl.keystore.key", "ssl.keystore.certificate.chain"."""
     authority = files.authority
@@ -112,7 +112,7 @@ async def test_key_stores(files: Files, tmp_path: Path, form: str) -> None:
         ({}, "ssl.keystore.location"),
     ],
 )
-async def test_invalid_settings_are_refused(files: Files, wrong: dict[str, str], reason: str) -> None:
+async def test_invalid_settings_are_refused(files: CertificateFiles, wrong: dict[str, str], reason: str) -> None:
     if "principal_mapping_rules" in wrong:
         wrong = {**wrong, "keystore_type": "PEM", "keystore_location": str(files.server)}
     with pytest.raises(ConfigError, match=reason):
@@ -122,7 +122,7 @@ async def test_invalid_settings_are_refused(files: Files, wrong: dict[str, str],
 
 @pytest.mark.settings("ssl.truststore.certificates", "ssl.truststore.password")
 @pytest.mark.settings("ssl.truststore.type", "ssl.client.auth", "ssl.principal.mapping.rules")
-async def test_certificates_of_clients(files: Files) -> None:
+async def test_certificates_of_clients(files: CertificateFiles) -> None:
     server = {"keystore_type": "PEM", "keystore_location": str(files.server)}
     trusted = {
         "ssl.truststore.type": "PKCS12",
@@ -141,7 +141,7 @@ async def test_certificates_of_clients(files: Files) -> None:
 
 
 @pytest.mark.settings("ssl.cipher.suites", "ssl.enabled.protocols")
-async def test_versions_and_cipher_suites(files: Files) -> None:
+async def test_versions_and_cipher_suites(files: CertificateFiles) -> None:
     only = {"ssl.enabled.protocols": "TLSv1.2", "ssl.cipher.suites": "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"}
     server = settings(keystore_type="PEM", keystore_location=str(files.server))
     async with broker(**server, **only) as node:
@@ -168,7 +168,7 @@ async def test_versions_and_cipher_suites(files: Files) -> None:
         ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", ssl.TLSVersion.TLSv1_2),
     ],
 )
-async def test_suites_choose_the_version(files: Files, suite: str, version: ssl.TLSVersion) -> None:
+async def test_suites_choose_the_version(files: CertificateFiles, suite: str, version: ssl.TLSVersion) -> None:
     server = settings(keystore_type="PEM", keystore_location=str(files.server))
     async with broker(**server, **{"ssl.cipher.suites": suite}) as node:
         for offered in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
@@ -190,7 +190,7 @@ def test_the_protocol_only_limits_clients() -> None:
 
 
 async def test_other_suites_are_refused_where_they_must_be_offered(
-    files: Files, monkeypatch: pytest.MonkeyPatch
+    files: CertificateFiles, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(JavaContext, "_offer", lambda *_: None)
     server = settings(keystore_type="PEM", keystore_location=str(files.server), cipher_suites="TLS_AES_128_GCM_SHA256")
@@ -200,7 +200,7 @@ async def test_other_suites_are_refused_where_they_must_be_offered(
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_a_refused_client_gets_an_alert(files: Files, version: ssl.TLSVersion) -> None:
+async def test_a_refused_client_gets_an_alert(files: CertificateFiles, version: ssl.TLSVersion) -> None:
     context = trusting(files.authority)
     context.maximum_version = version
 
@@ -214,7 +214,7 @@ async def test_a_refused_client_gets_an_alert(files: Files, version: ssl.TLSVers
             await asyncio.to_thread(ask, node.bootstrap_servers)
 
 
-async def test_a_new_certificate_is_used_without_a_restart(files: Files, tmp_path: Path) -> None:
+async def test_a_new_certificate_is_used_without_a_restart(files: CertificateFiles, tmp_path: Path) -> None:
     place = tmp_path / "server.pem"
     shutil.copy(files.server, place)
     again = certificates(tmp_path / "again", "127.0.0.1", "alice")
@@ -230,7 +230,7 @@ async def test_a_new_certificate_is_used_without_a_restart(files: Files, tmp_pat
         raise AssertionError("the old certificate is still in use")
 
 
-async def test_connections_to_other_nodes_use_new_certificates(files: Files, tmp_path: Path) -> None:
+async def test_connections_to_other_nodes_use_new_certificates(files: CertificateFiles, tmp_path: Path) -> None:
     place = tmp_path / "ca.pem"
     shutil.copy(certificates(tmp_path / "other", "127.0.0.1", "alice").authority, place)
     trusted = {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(place)}
@@ -249,7 +249,7 @@ async def test_connections_to_other_nodes_use_new_certificates(files: Files, tmp
         await connect()
 
 
-async def test_strict_clients_accept_the_certificates(files: Files) -> None:
+async def test_strict_clients_accept_the_certificates(files: CertificateFiles) -> None:
     """`ssl.create_default_context` is strict since Python 3.13."""
     async with broker(**settings(keystore_type="PEM", keystore_location=str(files.server))) as node:
         context = trusting(files.authority)
@@ -257,7 +257,7 @@ async def test_strict_clients_accept_the_certificates(files: Files) -> None:
         assert await user_of(node, context) == ""
 
 
-async def test_an_intermediate_authority_suffices(files: Files) -> None:
+async def test_an_intermediate_authority_suffices(files: CertificateFiles) -> None:
     """As in Java, everything in a trust store is trusted, not only root certificates."""
     server = settings(keystore_type="PEM", keystore_location=str(files.server))
     trusted = {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": files.client.read_text()}
