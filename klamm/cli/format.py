@@ -18,7 +18,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.formatting import Formatted, format_directories, parse_initial_controllers
 
 _EPILOG = """\
-Nodes format their directories at the first start. Use this command to choose the cluster id, the voters
+Nodes format their directories when they first start. Use this command to choose the cluster id, the voters
 or the first users beforehand.
 
 examples:

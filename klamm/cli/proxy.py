@@ -69,10 +69,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--node-ports", metavar="LOW-HIGH", help="ports for the nodes (default: free ports)")
     parser.add_argument(
-        "--tls", action="store_true", help="connect to the servers with TLS; trust what the system trusts"
+        "--tls", action="store_true", help="connect to the servers with TLS, using the system's trusted CAs"
     )
-    parser.add_argument("--tls-ca", metavar="FILE", help="the same, but trust these certificates (PEM)")
-    parser.add_argument("--tls-cert", metavar="FILE", help="the same, with this client certificate (PEM)")
+    parser.add_argument("--tls-ca", metavar="FILE", help="connect with TLS, and trust these certificates (PEM)")
+    parser.add_argument("--tls-cert", metavar="FILE", help="connect with TLS, using this client certificate (PEM)")
     parser.add_argument("--tls-key", metavar="FILE", help="key of --tls-cert, if it is in another file")
     parser.add_argument("--record", metavar="FILE", help="write a trace")
     parser.add_argument("--record-secrets", action="store_true", help="record SASL bytes and passwords, too")

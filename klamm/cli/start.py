@@ -43,7 +43,7 @@ examples:
   klamm start server.properties --override log.retention.hours=1"""
 _SERVICE_HELP: Final = {
     "registry": "run a Schema Registry",
-    "rest": "serve records and topics as Confluent's REST Proxy does",
+    "rest": "run a Confluent-compatible REST Proxy",
     "metrics": "serve metrics for Prometheus",
     "console": "run the web console",
     SHARED: "run all of them on one port",
@@ -65,12 +65,12 @@ def add_config_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--profile",
         choices=sorted(PROFILES, reverse=True),
-        help="defaults of the settings\ntest: one replica, no delays (default)\nkafka: Kafka's defaults",
+        help="the set of default settings\ntest: one replica, no delays (default)\nkafka: Kafka's defaults",
     )
     parser.add_argument(
         "--release-version",
         metavar="RELEASE",
-        help="feature levels of a new cluster, as in this release of Kafka, from 4.0 on (default: the newest)",
+        help="give a new cluster the feature levels of this Kafka release, 4.0 or later (default: the newest)",
     )
     parser.add_argument(
         "--feature",
@@ -91,7 +91,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--port",
         type=int,
         metavar="PORT",
-        help="port of the first listener (default: 9092)\n0: a free port, the same at the next start if possible",
+        help="port of the first listener (default: 9092)\n0: a free port, reused after a restart if possible",
     )
     parser.add_argument("--host", metavar="HOST", help="address of the first listener (default: 127.0.0.1)")
     parser.add_argument(
@@ -108,7 +108,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--secure",
         metavar="KIND",
         help="for tests: require TLS, a certificate or a password, or apply ACLs;\n"
-        "some of tls, mtls, plain, scram, oauth, acl, separated by commas; prints how clients connect",
+        "a comma-separated list of tls, mtls, plain, scram, oauth and acl; prints the client settings",
     )
     parser.add_argument(
         "--secure-dir",
@@ -136,14 +136,14 @@ def _add_service_arguments(parser: argparse.ArgumentParser) -> None:
         dest="http_origins",
         metavar="ORIGIN",
         action="append",
-        help="allow the pages of another web site (CORS), such as http://localhost:3000; can be repeated",
+        help="allow browser requests from this origin (CORS), such as http://localhost:3000; can be repeated",
     )
     services.add_argument(
         "--http-host",
         dest="http_hosts",
         metavar="NAME",
         action="append",
-        help="serve browsers under this host name, such as that of a container or a reverse proxy; can be repeated",
+        help="accept browser requests for this host name, such as a container's or proxy's; can be repeated",
     )
 
 
@@ -154,10 +154,10 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
         dest="topics",
         metavar="NAME[:N]",
         action="append",
-        help="a topic with N partitions that exists from the start; can be repeated\n"
+        help="create a topic with N partitions at startup; can be repeated\n"
         "also NAME:N:REPLICAS:CLEANUP_POLICY, as in KAFKA_CREATE_TOPICS",
     )
-    group.add_argument("--seed", metavar="FILE", help="topics, schemas and records for the start, in TOML or JSON")
+    group.add_argument("--seed", metavar="FILE", help="load topics, schemas and records from TOML or JSON at startup")
     group.add_argument(
         "--control",
         nargs="?",
@@ -189,7 +189,7 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         _STOP_ON_CLOSE,
         action="store_true",
-        help="stop when the standard input, a pipe, is closed: when the program that started klamm ends",
+        help="stop when the pipe on standard input is closed, as when the parent process exits",
     )
     parser.add_argument(
         "--log-format", choices=("text", "json"), default="text", help="format of the log lines (default: text)"

@@ -103,6 +103,6 @@ def _registry(options: HandOverOptions, servers: str) -> str:
     if options.engine != KAFKA:
         return f"The topic {_SCHEMAS} is served by klamm's Schema Registry (--registry) or by another, never by both."
     return (
-        f"klamm's Schema Registry has ended. The topic {_SCHEMAS} has the format of Confluent's registry: start that "
+        f"klamm's Schema Registry has stopped. The topic {_SCHEMAS} has the format of Confluent's registry: start that "
         f"with kafkastore.bootstrap.servers={servers}, and for TLS or SASL a client's settings with that prefix."
     )

@@ -109,7 +109,7 @@ def _old_nodes(
     if joining := [node_id for node_id, each in settings.items() if is_true(each.get(AUTO_JOIN))]:
         yield f"{AUTO_JOIN} is on for {nodes_text(joining)}, which would vote again after the removal: switch it off"
     if not plan.is_resumed and (offline := [f"{one.topic}-{one.index}" for one in plan.state.offline]):
-        yield f"no leader can send the records of {_some(offline)}: see `klamm cluster status`"
+        yield f"there is no leader to copy the records of {_some(offline)}: see `klamm cluster status`"
 
 
 def _hidden_topics(plan: Plan) -> Operation[list[str]]:

@@ -78,7 +78,7 @@ def parse_kinds(text: str) -> list[str]:
     """Parse the comma-separated value of `--secure`. Raises ConfigError."""
     kinds = [kind.strip().lower() for kind in text.split(",") if kind.strip()]
     if not kinds or any(kind not in KINDS for kind in kinds) or sum(kind in _LOGINS for kind in kinds) > 1:
-        raise ConfigError("--secure", text, f"some of {', '.join(KINDS)}, but only one of {', '.join(_LOGINS)}")
+        raise ConfigError("--secure", text, f"one or more of {', '.join(KINDS)}, but only one of {', '.join(_LOGINS)}")
     return kinds
 
 

@@ -29,9 +29,9 @@ steps:
   join         writes the files of the new nodes, and waits for the nodes
   replicas     moves all partitions; from here on, the way back is another hand-over
   controllers  moves the metadata quorum
-  leave        removes the old nodes; klamm ends by itself
+  leave        removes the old nodes; klamm exits automatically
 
-The command can be stopped at any time. Run it again to go on.
+The command can be interrupted at any time. Run it again to resume.
 
 exit status: 0 done, or no obstacle in a dry run; 1 an obstacle, or no progress; 2 invalid input, or no broker responds
 
@@ -46,14 +46,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
     add_server_argument(parser)
     add = parser.add_argument
-    add("--to", type=str.lower, choices=["kafka", "klamm"], default="kafka", help="who takes over (default: kafka)")
-    add("--dry-run", action="store_true", help="only say what would happen, and what is in the way")
-    add("--yes", action="store_true", help="go on without asking")
+    add("--to", type=str.lower, choices=["kafka", "klamm"], default="kafka", help="the target (default: kafka)")
+    add("--dry-run", action="store_true", help="only show the plan and any obstacles")
+    add("--yes", action="store_true", help="do not ask for confirmation")
     add("--until", choices=["join", "replicas", "controllers"], metavar="STEP", help="stop after this step")
-    add("--dir", metavar="DIR", help="for the files of the new nodes (default: hand-over-to-kafka or -klamm)")
+    add("--dir", metavar="DIR", help="directory for the new nodes (default: hand-over-to-kafka or -klamm)")
     add("--throttle", type=_rate, default="50M", metavar="RATE",
-        help="bytes a second that each broker sends or receives for the move; 0: no limit (default: 50M)")  # fmt: skip
-    add("--replication-factor", type=_count, metavar="N", help="replicas of each partition (default: as many as now)")
+        help="replication throttle per broker in bytes per second, or 0 for none (default: 50M)")  # fmt: skip
+    add("--replication-factor", type=_count, metavar="N", help="replicas per partition (default: unchanged)")
     add("--timeout", type=seconds, default=900.0, metavar="SECONDS",
         help="give up after this time without progress (default: 900)")  # fmt: skip
     add("--json", action="store_true", help="print one JSON object for each event")
@@ -177,6 +177,6 @@ def _listed(title: str, sentences: Sequence[str]) -> Iterator[str]:
 def _agrees(question: str) -> bool:
     """Ask a yes/no question on the terminal. Raises ValueError if stdin is not a terminal."""
     if sys.stdin is None or not sys.stdin.isatty():
-        raise ValueError("there is no terminal to ask whether to begin: add --yes")
+        raise ValueError("there is no terminal to ask for confirmation: add --yes")
     print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")

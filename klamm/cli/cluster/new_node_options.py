@@ -15,19 +15,19 @@ _NODES_MAX = 100
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("the new nodes", "a later run reads them from --dir")
-    group.add_argument("--brokers", type=int, metavar="N", help="number of brokers (default: as many as now)")
+    group = parser.add_argument_group("the new nodes", "a resumed hand-over reads these from --dir")
+    group.add_argument("--brokers", type=int, metavar="N", help="number of brokers (default: unchanged)")
     group.add_argument(
         "--controllers",
         type=int,
         metavar="N",
-        help="number of separate controllers; 0: the brokers are also controllers (default: as now)",
+        help="number of dedicated controllers, or 0 to make the brokers controllers too (default: unchanged)",
     )
     group.add_argument(
-        "--hosts", metavar="HOST,...", help="the machines, used in turn, brokers first (default: this one)"
+        "--hosts", metavar="HOST,...", help="hosts, assigned round-robin, brokers first (default: this machine)"
     )
     group.add_argument(
-        "--port", type=int, metavar="PORT", help="first port on each machine (default: free ones here, else 9092)"
+        "--port", type=int, metavar="PORT", help="first port on each host (default: free ports locally, else 9092)"
     )
     group.add_argument(
         "--override",
@@ -37,18 +37,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="set one setting on all new nodes, or on node ID; can be repeated",
     )
     group.add_argument(
-        "--old-config", metavar="FILE", help="the server.properties of an old node, for the values that brokers hide"
+        "--old-config", metavar="FILE", help="an old node's server.properties, for secrets that brokers hide"
     )
     group.add_argument(
         "--secure-dir",
         metavar="DIR",
-        help="that of `klamm start --secure` (default: the folder of --command-config, or ./klamm-secure)",
+        help="the directory of `klamm start --secure` (default: where --command-config is, or ./klamm-secure)",
     )
     group.add_argument("--start", action="store_true", help="start the nodes on this machine; they keep running")
     kafka = group.add_mutually_exclusive_group()
     kafka.add_argument("--kafka-home", metavar="DIR", help="an unpacked distribution of Kafka, or a folder of its jars")
     kafka.add_argument(
-        "--kafka-release", metavar="RELEASE", help="the release of Kafka, such as 4.1; --start gets it with Maven"
+        "--kafka-release", metavar="RELEASE", help="the Kafka release, such as 4.1; --start downloads it with Maven"
     )
     group.add_argument(
         "--registry",

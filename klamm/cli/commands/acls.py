@@ -54,14 +54,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     listing = add("list ls", _list, "list the ACLs that match the options")
     create = add("create", _create, "create an ACL for each principal, host, resource and operation")
     delete = add("delete", _delete, "delete the ACLs that match the options")
-    delete.add_argument("--dry-run", action="store_true", help="only show them")
+    delete.add_argument("--dry-run", action="store_true", help="only show the ACLs that would be deleted")
     for sub in (listing, create, delete):
         for side in ("allow", "deny"):
             sub.add_argument(
                 f"--{side}-principal", type=_principal, action="append", default=[], metavar="USER",
-                help="such as alice, User:alice or *; can be repeated, as can hosts and resources",
+                help="a principal such as alice, User:alice or *; principals, hosts and resources can be repeated",
             )  # fmt: skip
-            sub.add_argument(f"--{side}-host", action="append", default=[], metavar="IP", help="(default: any)")
+            sub.add_argument(
+                f"--{side}-host", action="append", default=[], metavar="IP", help="a client address (default: any)"
+            )
         for option in RESOURCES:
             sub.add_argument(f"--{option}", action="append", default=[], metavar="NAME", help="a resource, or *")
         sub.add_argument("--cluster", action="store_true", help="the cluster as a resource")

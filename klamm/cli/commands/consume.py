@@ -34,15 +34,15 @@ from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
 
 _EPILOG: Final = f"""\
-It prints each value and a line end; null is an empty line. On a terminal, control characters are escaped. A group
-continues at its offsets, and commits only what was printed. Ctrl-C and a closed pipe end it.
-With --registry, keys and values that name a schema are printed as JSON.
+Prints one value per line, and an empty line for null. On a terminal, control characters are escaped. A group resumes
+at its committed offsets, and commits only what was printed. The command exits on Ctrl-C or a closed pipe.
+With --registry, keys and values with a schema id are printed as JSON.
 
 {EXIT_STATUS}
 
 examples:
-  klamm consume orders                                    new records, as they come
-  klamm consume orders --exit                             all records up to the present end
+  klamm consume orders                                    new records, as they arrive
+  klamm consume orders --exit                             all records that exist now
   klamm consume orders --offset -10 --partition 0 --json
   klamm consume orders --offset 15m --format '%p/%o %k=%v\\n'
   klamm consume orders --group shop --from-beginning --max-messages 1
@@ -75,16 +75,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--from-beginning", dest="offset", action="store_const", const=Position("earliest"), help="--offset start"
     )
     share = parser.add_mutually_exclusive_group()
-    share.add_argument(
-        "-g", "--group", type=not_empty, help="read as a member of this group, which continues at its offsets"
-    )
+    share.add_argument("-g", "--group", type=not_empty, help="consume in this group, resuming at its committed offsets")
     share.add_argument(
         "-p", "--partition", "--partitions", type=partition_numbers, action="extend", default=[], metavar="N,N",
-        help="(default: all)",
+        help="the partitions to read (default: all)",
     )  # fmt: skip
-    parser.add_argument("-n", "--max-messages", "--num", type=count, metavar="N", help="end after N records")
-    parser.add_argument("-e", "--exit", action="store_true", help="end at the present end, instead of waiting")
-    parser.add_argument("--idle", type=seconds, metavar="SECONDS", help="end when no record comes for so long")
+    parser.add_argument("-n", "--max-messages", "--num", type=count, metavar="N", help="exit after N records")
+    parser.add_argument("-e", "--exit", action="store_true", help="exit at the current log end instead of waiting")
+    parser.add_argument("--idle", type=seconds, metavar="SECONDS", help="exit after this long without a record")
     parser.add_argument(
         "--isolation-level", choices=("read_committed", "read_uncommitted"), default="read_committed",
         help="read_uncommitted also prints aborted and open transactions (default: read_committed)",

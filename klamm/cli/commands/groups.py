@@ -40,7 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("list ls", _list, "list the groups with their types and states")
     describe = add("describe", _describe, "show the members of groups, and their offsets and lag in each partition")
     describe.add_argument("groups", metavar="GROUP", nargs="*", help="id of a group (default: all)")
-    seek = add("seek", _seek, "move the offsets of a group without members")
+    seek = add("seek", _seek, "reset the offsets of a group that has no members")
     seek.add_argument("group", metavar="GROUP", type=not_empty, help="id of a group; with --topic it can be new")
     seek.add_argument(
         "--to", type=position, required=True, metavar="POSITION", help=f"{POSITIONS}; +N or -N from the group's offset"

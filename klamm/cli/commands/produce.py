@@ -36,8 +36,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.schemas.record_json import PARTS, from_json
 
 _EPILOG: Final = f"""\
-A line is sent as it is, without its end. With --json a line is a record as `klamm consume --json` prints it; only
-"value" is required. The first invalid line or refused record ends the command.
+Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` prints it; only
+"value" is required. The command stops at the first invalid line or rejected record.
 
 With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
 these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
@@ -60,11 +60,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     keys.add_argument("-k", "--key", type=os.fsencode, help="the key of all records")
     keys.add_argument("-K", "--key-separator", type=separator, metavar="TEXT", help="lines are KEY, TEXT and VALUE")
     parser.add_argument(
-        "-H", "--header", type=_header, action="append", default=[], metavar="NAME=VALUE", help="can be repeated"
+        "-H",
+        "--header",
+        type=_header,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="a header; can be repeated",
     )
-    parser.add_argument("-p", "--partition", type=_partition, metavar="N", help="(default: that of the key, or any)")
+    parser.add_argument(
+        "-p", "--partition", type=_partition, metavar="N", help="the partition (default: chosen by the key, or any)"
+    )
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
-    parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="(default: none)")
+    parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
     add_registry_argument(parser, "encode keys and values")
     for part in PARTS:

@@ -33,7 +33,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         for kind in ENTITY_TYPES:
             sub.add_argument(f"--{kind}", dest=kind, metavar="NAME", help=f"the {kind.replace('-', ' ')}")
         sub.add_argument(
-            "--default", choices=ENTITY_TYPES, action="append", default=[], help="all without a quota of their own"
+            "--default",
+            choices=ENTITY_TYPES,
+            action="append",
+            default=[],
+            help="select the default entity of this type",
         )
 
 

@@ -50,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     create.add_argument("--if-not-exists", action="store_true", help="succeed if a topic exists, without changing it")
     describe = add("describe", _describe, "show settings, and the replicas and offsets of each partition")
     describe.add_argument("topics", metavar="TOPIC", nargs="*", help="name of a topic (default: all)")
-    describe.add_argument("--no-offsets", action="store_true", help="leave out the start and end of each partition")
+    describe.add_argument("--no-offsets", action="store_true", help="omit each partition's start and end offset")
     alter = add("alter-config", _alter_config, "change settings of topics")
     for sub, names in ((create, ("-c", "--config")), (alter, ("-s", "--set"))):
         sub.add_argument(

@@ -23,12 +23,12 @@ _EXAMPLES = """\
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = subcommands(parser, _EXAMPLES)
-    add("list ls", _list, "list the users with their mechanisms")
+    add("list ls", _list, "list the users and their SCRAM mechanisms")
     create = add("create", _create, "create a user")
     update = add("update", _update, "change the password of a user")
-    for sub, default in ((create, "both"), (update, "those that the user has")):
+    for sub, default in ((create, "both"), (update, "the user's current mechanisms")):
         sub.add_argument("user", metavar="USER", help="name of the user")
-        sub.add_argument("-p", "--password", help="(default: ask, or read a line of the standard input)")
+        sub.add_argument("-p", "--password", help="the password (default: prompt, or read a line from standard input)")
         sub.add_argument("--mechanism", type=str.upper, choices=MECHANISMS, help=f"(default: {default})")
         sub.add_argument(
             "--iterations", type=count, default=ITERATIONS_MIN, metavar="N", help=f"(default: {ITERATIONS_MIN})"

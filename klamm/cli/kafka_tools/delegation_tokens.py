@@ -22,9 +22,9 @@ OPTIONS: Final = {
     "describe": (None, "show the tokens that this user may see"),
     "owner-principal": ("TYPE:NAME...", "the owner, such as User:alice (default: this user)"),
     "renewer-principal": ("TYPE:NAME...", "with --create: who may renew it; can be repeated"),
-    "max-life-time-period": ("MS", "with --create; -1 is the broker's"),
-    "renew-time-period": ("MS", "with --renew; -1 is the broker's"),
-    "expiry-time-period": ("MS", "with --expire; -1 is at once"),
+    "max-life-time-period": ("MS", "with --create: the maximum lifetime, or -1 for the broker's default"),
+    "renew-time-period": ("MS", "with --renew: the renewal period, or -1 for the broker's default"),
+    "expiry-time-period": ("MS", "with --expire: the remaining lifetime, or -1 to expire it now"),
     "hmac": ("HMAC", "with --renew and --expire: the token"),
 }
 _ARGUMENTS: Final = {

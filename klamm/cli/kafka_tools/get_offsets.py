@@ -19,7 +19,7 @@ OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("REGEX", "the topics (default: all)"),
     "partitions": ("LIST", "their partitions, separated by commas (default: all)"),
-    "topic-partitions": ("LIST", "topics with a partition or a range without its end, as in orders:0,pay.*:2-5"),
+    "topic-partitions": ("LIST", "topics with a partition or an end-exclusive range, as in orders:0,pay.*:2-5"),
     "time": ("TIME", f"ms since 1970, or {', '.join(_TIMES)} (default: latest)"),
     "exclude-internal-topics": (None, "leave internal topics out"),
     "broker-list": ("HOST:PORT", "the same as --bootstrap-server, as before Kafka 4"),

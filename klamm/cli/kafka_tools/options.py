@@ -121,7 +121,7 @@ def topic_pattern(text: str) -> re.Pattern[str]:
 
 CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
     "bootstrap-server": ("HOST:PORT", "one or more brokers, separated by commas"),
-    "command-config": ("FILE", "a properties file with settings of the client"),
+    "command-config": ("FILE", "a properties file with client settings"),
 }
 
 

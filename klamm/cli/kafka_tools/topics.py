@@ -49,7 +49,7 @@ OPTIONS: Final = {
     "if-exists": (None, "do nothing if the topic does not exist"),
     "if-not-exists": (None, "do nothing if the topic exists"),
     "exclude-internal": (None, "leave internal topics out"),
-    "topics-with-overrides": (None, "only topics with settings of their own"),
+    "topics-with-overrides": (None, "only topics with config overrides"),
     "under-replicated-partitions": (None, "only partitions with replicas that are out of sync"),
     "unavailable-partitions": (None, "only partitions without a leader"),
     "under-min-isr-partitions": (None, "only partitions with less than min.insync.replicas in sync"),

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.log.tools.dump.facts import DumpOptions
 
 _EPILOG = """\
-PATH is a file, the directory of a partition, or a data directory. A running broker can use it.
+PATH is a file, the directory of a partition, or a data directory. A broker may be running on it.
 Records of internal topics are always decoded; the directory's name selects the decoder. Records of other
 topics need --print-data-log. The options have the names of kafka-dump-log.
 
@@ -61,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         )
     indexes = parser.add_argument_group("indexes")
     indexes.add_argument(
-        "--index-sanity-check", action="store_true", help="only run the checks that Kafka runs at its start"
+        "--index-sanity-check", action="store_true", help="only run the checks that Kafka runs at startup"
     )
     indexes.add_argument("--verify-index-only", action="store_true", help="show only errors, not the entries")
 
