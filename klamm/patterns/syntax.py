@@ -16,6 +16,7 @@ from klamm.tuples import NamedTuple
 REPEATS_MAX: Final = 1000
 NESTING_MAX: Final = 200
 _OCTAL: Final = frozenset("01234567")
+_HEX: Final = classes.POSIX["xdigit"]
 _CONTROL: Final = {"a": "\a", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _ASSERTIONS: Final = {"A": "start", "z": "end", "b": "boundary", "B": "no boundary"}
 
@@ -286,9 +287,9 @@ class _Parser:
         digits = self._text[self._at : end]
         if digits.startswith("{"):
             end = self._text.find("}", self._at) + 1
-            digits = self._text[self._at + 1 : end - 1]
+            digits = self._text[self._at + 1 : end - 1] if end else ""
         try:
-            if len(digits) < 1 + (end == self._at + 2) or not digits.isalnum():
+            if len(digits) < 1 + (end == self._at + 2) or not _HEX.issuperset(digits):
                 raise ValueError
             char = chr(int(digits, 16))
         except (ValueError, OverflowError):

@@ -129,3 +129,9 @@ def test_steps_are_short(text: str) -> None:
     work, is_running = search(), [True]
     while is_running[-1]:
         assert bytecodes(lambda: is_running.append(next(work, False) is None)) < 60_000
+
+
+@pytest.mark.parametrize("text", [r"\x{41", r"a\x{4142", r"[\x{411", r"\x{0x41}", "\\x\u0664\u0661"])
+def test_invalid_hex_escapes(text: str) -> None:
+    with pytest.raises(PatternError, match="invalid escape sequence"):
+        do_at_once(compile_pattern(text))
