@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import binascii
 import hmac
 import json
 from base64 import b64decode
@@ -103,7 +102,7 @@ def _credentials(header: str) -> tuple[str, str] | None:
         return None
     try:
         name, _, secret = b64decode(value.strip(), validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except ValueError:
         return None
     return unquote(name), unquote(secret)
 

@@ -6,6 +6,8 @@ import asyncio
 import os
 import re
 import ssl
+import urllib.error
+import urllib.request
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -260,3 +262,13 @@ def test_a_setting_that_the_preset_replaces_causes_a_warning(tmp_path, caplog, s
     spec = ClusterSpec(memory=True, secure="plain,acl", secure_dir=str(tmp_path), settings=settings)
     plan_cluster(spec, {"KAFKA_SUPER_USERS": "User:carol", "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN"})
     assert ("--secure replaces super.users from" in caplog.text) is is_warned
+
+
+@pytest.mark.parametrize("authorization", ["Basic !", "Basic é"])
+def test_the_token_issuer_rejects_malformed_credentials(authorization: str) -> None:
+    with Cluster(secure="oauth") as cluster:
+        url = cluster.client_config["sasl.oauthbearer.token.endpoint.url"]
+        request = urllib.request.Request(url, b"grant_type=client_credentials", {"Authorization": authorization})
+        with pytest.raises(urllib.error.HTTPError, match="401") as raised:
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10)
+        raised.value.close()
