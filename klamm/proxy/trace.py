@@ -122,6 +122,9 @@ def read_trace(lines: Iterable[str]) -> Trace:
     header = next(rows, None)
     if header is None or header[1].get("klamm_trace") != FORMAT:
         raise TraceError(f"line 1 is not the header of a trace in format {FORMAT}; use a file written with --record")
+    for key in ("began_ms", "to"):
+        if key not in header[1]:
+            raise TraceError(f"line {header[0]}: {key!r} is missing")
     events = []
     for number, row in rows:
         try:

@@ -145,6 +145,7 @@ def test_a_trace_can_be_shown(lines: list[str]) -> None:
         ([], "line 1"),
         (['{"klamm_trace":99}'], "line 1"),
         (["no json"], "line 1"),
+        (['{"klamm_trace":1,"to":"a:1"}'], "line 1: 'began_ms' is missing"),
         (['{"klamm_trace":1,"began_ms":0,"to":"a:1"}', '{"at_ms":1}'], "line 2: 'connection' is missing"),
         (['{"klamm_trace":1,"began_ms":0,"to":"a:1"}', "[]"], "line 2 is not a JSON object"),
     ],
