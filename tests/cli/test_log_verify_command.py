@@ -51,6 +51,13 @@ def test_lines_and_exit_status(sound: Path, tmp_path: Path, capsys: pytest.Captu
     assert (rows[-1]["partitions"], rows[-1]["error"]) == (2, 1)
 
 
+def test_a_single_note_is_called_a_note(sound: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    data = shutil.copytree(sound, tmp_path / "data")
+    (data / ".kafka_cleanshutdown").unlink()
+    main(["log", "verify", str(data)])
+    assert capsys.readouterr().out.endswith(" warnings, 1 note\n")
+
+
 @pytest.mark.parametrize("arguments", [[], ["dump"], ["verify"], ["repair"]], ids=str)
 def test_help(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:

@@ -74,7 +74,7 @@ def run(args: argparse.Namespace) -> int:
     else:
         totals = ", ".join(f"{count} {name}{'s' if count != 1 else ''}" for name, count in counts.items())
         print(
-            f"{partitions} partition{'s' if partitions != 1 else ''}, {total} bytes: {totals.replace('infos', 'notes')}"
+            f"{partitions} partition{'s' if partitions != 1 else ''}, {total} bytes: {totals.replace('info', 'note')}"
         )
     return 1 if counts["error"] or counts["warning"] else 0
 
