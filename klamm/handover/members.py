@@ -111,11 +111,16 @@ def voter_ids(state: ClusterState) -> set[int]:
 
 
 class Remainder(NamedTuple):
-    """The nodes that are marked as leaving, how many partitions they still host, and which of them are voters."""
+    """A set of nodes, usually the leaving ones, how many partitions they host, and which of them are voters."""
 
     nodes: list[int]
     partitions: int
     voters: list[int]
+
+
+def held_by(state: ClusterState, node_ids: set[int]) -> Remainder:
+    """Return how many partitions have a replica on these nodes, and which of the nodes are voters."""
+    return Remainder(sorted(node_ids), len(partitions_on(state, node_ids)), sorted(node_ids & voter_ids(state)))
 
 
 def remainder(state: ClusterState) -> Operation[Remainder | None]:
@@ -124,7 +129,7 @@ def remainder(state: ClusterState) -> Operation[Remainder | None]:
         old = features.leaving_ids((yield from default_settings()))
     except KafkaError:
         return None
-    return Remainder(sorted(old), len(partitions_on(state, old)), sorted(old & voter_ids(state))) if old else None
+    return held_by(state, old) if old else None
 
 
 def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None = None) -> str:
@@ -132,6 +137,11 @@ def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None 
     ids = sorted(node_ids)
     names = sorted({software[node_id].name for node_id in ids if node_id in software}) if software else []
     return f"node{'s' * (len(ids) != 1)} {', '.join(map(str, ids))}" + (f" ({', '.join(names)})" if names else "")
+
+
+def host_of(address: str) -> str:
+    """Return the host of a `host:port` address, without the brackets of an IPv6 address."""
+    return address.rpartition(":")[0].strip("[]")
 
 
 def counted(count: int, noun: str) -> str:

@@ -16,6 +16,7 @@ from klamm.client.blocking import Client
 from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
 from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
 from klamm.handover.local_nodes import commands, ensure_running, failure
+from klamm.handover.members import host_of
 from klamm.handover.node_access import admit_nodes, check_access, check_quorum, name_handlers
 from klamm.handover.node_settings import NODE_IDENTITY, Settings, inherited
 from klamm.handover.options import KAFKA, HandOverOptions, NewNode, TargetCluster
@@ -147,7 +148,7 @@ def _roles(
 
 def _hosts(broker: NodeState, count: int, options: HandOverOptions) -> list[str]:
     """Return a host for each new node. The default is this machine, under the old broker's host name if it is local."""
-    host = broker.address.rpartition(":")[0].strip("[]")
+    host = host_of(broker.address)
     hosts = options.hosts or [host if _is_here(host) else machine_name()]
     return list(itertools.islice(itertools.cycle(hosts), count))
 
@@ -159,7 +160,7 @@ def _is_here(host: str) -> bool:
 
 def _check_reach(hosts: Sequence[str], target: TargetCluster) -> None:
     remote = [host for host in hosts if not _is_here(host)]
-    hidden = [each for each in target.old_controllers if each.rpartition(":")[0].strip("[]") in LOOPBACK_HOSTS]
+    hidden = [each for each in target.old_controllers if host_of(each) in LOOPBACK_HOSTS]
     if remote and hidden:
         target.refuse(
             f"a node on {remote[0]} cannot reach the controller at {hidden[0]}: start the old nodes with `listeners` "

@@ -133,11 +133,7 @@ def _add_members(plan: Plan, node_ids: Collection[int]) -> Operation[None]:
         elif CONTROLLER in (settings := (yield from settings_of(node.node_id)))["process.roles"]:
             name = settings[CONTROLLER_NAMES].partition(",")[0].upper()
             host, port = (addresses_in(settings[LISTENERS]) | addresses_in(settings[ADVERTISED]))[name]
-            plan.controllers[node.node_id] = (
-                name,
-                advertised_host(host, node.address.rpartition(":")[0].strip("[]")),
-                port,
-            )
+            plan.controllers[node.node_id] = name, advertised_host(host, members.host_of(node.address)), port
 
 
 def settings_of(broker_id: int) -> Operation[dict[str, str]]:

@@ -157,11 +157,7 @@ def _local_disks(plan: Plan, options: HandOverOptions) -> Iterator[str]:
     """
     lacking, disks = bytes_to_copy(plan.moves.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
     for node in plan.nodes:
-        if (
-            node.log_dirs
-            and node.address
-            and (options.is_local or is_free(node.address.rpartition(":")[0].strip("[]"), 0))
-        ):
+        if node.log_dirs and node.address and (options.is_local or is_free(members.host_of(node.address), 0)):
             path = str(next(each for each in (node.log_dirs[0], *node.log_dirs[0].parents) if each.exists()))
             disks.setdefault(os.stat(path).st_dev, (path, []))[1].append(node.node_id)
     for path, node_ids in disks.values():
@@ -221,7 +217,7 @@ def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -
         check(response)
         volumes = {row.total_bytes: row.usable_bytes for row in response.results if row.usable_bytes >= 0}
         if volumes:  # volumes of equal size on one host are assumed to be the same disk
-            disk = node.address.rpartition(":")[0], sum(volumes)
+            disk = members.host_of(node.address), sum(volumes)
             disks.setdefault(disk, (sum(volumes.values()), []))[1].append(node.node_id)
     for (host, _), (usable, node_ids) in disks.items():
         obstacles += _space(node_ids, lacking, usable, f"the disk on {host}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
@@ -101,16 +101,16 @@ def show(
 
 def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: Remainder | None) -> str:
     """Describe what a running hand-over still has to move, or else what each engine's nodes hold."""
-    from klamm.handover.members import counted, nodes_text, partitions_on, voter_ids
+    from klamm.handover.members import counted, held_by, nodes_text
 
-    def has(ids: Collection[int]) -> str:
-        partitions, voters = len(partitions_on(state, ids)), len(voter_ids(state).intersection(ids))
-        return f"{counted(partitions, 'partition')} and {counted(voters, 'voter')} on {nodes_text(ids, software)}"
+    def describe(held: Remainder) -> str:
+        amounts = f"{counted(held.partitions, 'partition')} and {counted(len(held.voters), 'voter')}"
+        return f"{amounts} on {nodes_text(held.nodes, software)}"
 
     if left is not None:
-        return f"hand-over: {has(left.nodes)} are left to move; the same command continues it"
+        return f"hand-over: {describe(left)} are left to move; the same command continues it"
     kinds = sorted(set(software.values()))
-    return "; ".join(has([node_id for node_id in software if software[node_id] == kind]) for kind in kinds)
+    return "; ".join(describe(held_by(state, {node for node in software if software[node] == kind})) for kind in kinds)
 
 
 def _table(title: str, *columns: str) -> Table:
