@@ -11,7 +11,7 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems
 
-.PHONY: run test check lint types contracts wheel wheels archives image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: run test check lint types contracts docs wheel wheels archives image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -60,6 +60,13 @@ types: $(TYPES)
 
 contracts: $(STAMP)
 	$(BIN)/lint-imports
+
+# Zensical takes over the .cache directory next to its configuration, and the one here holds Kafka's jars.
+docs: $(STAMP) ## build the manual as build/docs/site/index.html; fails on a broken link or anchor
+	rm -rf build/docs
+	mkdir -p build/docs
+	cp -R docs tools/docs/zensical.toml build/docs
+	$(BIN)/zensical build --strict --config-file build/docs/zensical.toml
 
 wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
 	$(BIN)/python -m pytest compat/features/installation -p no:cacheprovider

@@ -4,19 +4,22 @@ import importlib.util
 import json
 import re
 import shlex
+import tomllib
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-from compat.bench import page as benchmarks
+from compat.features.programs.pages import blocks
 from compat.kit.pages import KLAMM, anchor
 from compat.kit.text import share
 from klamm.cli.main import COMMANDS, parser
 from klamm.kproto import errors
+from tools.docs.pages import generated
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("compat/**/*.md")])
+MANUAL = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]
 pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
@@ -30,23 +33,26 @@ def test_links(page):
     for path, fragment in re.findall(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)", text(page)):
         target = (page.parent / path).resolve() if path else page
         assert target.exists(), path
+        assert page not in MANUAL or target.is_relative_to(ROOT / "docs"), f"{path} is not part of the site"
         if fragment:
             assert fragment in map(anchor, re.findall(r"^#+ (.*)", text(target), re.MULTILINE)), f"{path}#{fragment}"
 
 
 @pages
 def test_modules_targets_and_files(page):
-    for module in re.findall(r"python -m ((?:klamm|compat|tests)(?:\.\w+)+)", text(page)):
+    for module in re.findall(r"python -m ((?:klamm|compat|tests|tools)(?:\.\w+)+)", text(page)):
         assert importlib.util.find_spec(module), module
     for target in re.findall(r"(?:`|^ *)make ([a-z-]+)(?:`|  |$)", text(page), re.MULTILINE):
         assert re.search(rf"^{target}:", text(ROOT / "Makefile"), re.MULTILINE), target
-    for path in re.findall(r"`((?:klamm|compat|tests|docs)/[\w./-]*)`", text(page)):
+    for path in re.findall(r"`((?:klamm|compat|tests|tools|docs)/[\w./-]*)`", text(page)):
         assert (ROOT / path).exists() or path == "klamm/kit/compat", path  # that is in the wheel
 
 
 @pages
 def test_commands_that_are_not_run_have_valid_options(page):
-    for line in re.findall(r"^    (klamm \w[^#|>\n]*)", text(page).replace("\\\n", ""), re.MULTILINE):
+    commands = re.findall(r"^    (klamm \w[^#|>\n]*)", text(page).replace("\\\n", ""), re.MULTILINE)
+    commands += re.findall(r"^(klamm \w[^#|>\n]*)", blocks(page, "bash").replace("\\\n", ""), re.MULTILINE)
+    for line in commands:
         words = shlex.split(line.partition("   ")[0])[1:]
         is_synopsis = "[" in line or "..." in line
         if not is_synopsis and words[0] in COMMANDS:
@@ -67,8 +73,23 @@ def test_the_readme_has_the_measured_figures():
     assert report["unexplained"] == 0
 
 
-def test_the_figures_are_those_of_the_stored_benchmark():
-    for name, content in benchmarks.files(json.loads(text(ROOT / "docs/internals/benchmarks.json"))).items():
-        assert text(benchmarks.DOCS / name) == content
+def test_generated_files_are_current():
+    assert [path.name for path, content in generated().items() if text(path) != content] == [], "python -m tools.docs"
+
+
+def test_every_page_is_in_the_navigation():
+    navigation = json.dumps(tomllib.loads(text(ROOT / "tools/docs/zensical.toml"))["project"]["nav"])
+    listed = [ROOT / "docs" / name for name in re.findall(r'"([^"]+\.md)"', navigation)]
+    assert sorted(listed) == MANUAL
+
+
+def test_every_variable_in_the_server_is_documented():
+    sources = [*ROOT.glob("klamm/**/*.py"), ROOT / "container/klamm-run"]
+    variables = {name for path in sources for name in re.findall(r'"(KLAMM_[A-Z_]+)"', text(path))}
+    page = text(ROOT / "docs/reference/environment-variables.md")
+    assert variables and [name for name in variables if f"`{name}" not in page] == []
+
+
+def test_the_readme_has_the_figures_of_the_stored_benchmark():
     rows = text(ROOT / "README.md").partition("(docs/internals/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
     assert len(rows) == 3 and [row for row in rows if row not in text(ROOT / "docs/internals/benchmarks.md")] == []

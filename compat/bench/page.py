@@ -9,6 +9,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from textwrap import fill
 from typing import Any, Final
 
 from compat.bench import goals, plot, report, steps_page
@@ -36,16 +37,16 @@ PARTS: Final = {
 }
 """With their options for `python -m compat.bench`."""
 _FIGURES: Final = {
-    "start_fresh_s": "start until the first response",
-    "start_acknowledged_s": "start until the first acknowledged record",
-    "start_group_s": "start until the first record of a new group",
-    "rest_resident_mb": "resident memory at rest",
+    "start_fresh_s": "startup to the first response",
+    "start_acknowledged_s": "startup to the first acknowledged record",
+    "start_group_s": "startup to the first record of a new group",
+    "rest_resident_mb": "resident memory when idle",
     "group_resident_mb": "resident memory after the first record of a group",
     "loaded_resident_mb": "resident memory after the load",
     "tiny_per_s": "requests with one record, 32 connections",
-    "tiny_cpu_us": "broker CPU for each",
-    "tiny_pipelined_per_s": "requests with one record, 16 connections with 5 under way",
-    "tiny_pipelined_cpu_us": "broker CPU for each",
+    "tiny_cpu_us": "broker CPU per request in that benchmark",
+    "tiny_pipelined_per_s": "requests with one record, 16 connections with 5 in flight each",
+    "tiny_pipelined_cpu_us": "broker CPU per request in that benchmark",
     "many_connections_per_s": "requests with one record, 1,000 connections",
     "produce_16k_mb_s": "produce, batches of 16 KB",
     "produce_1m_mb_s": "produce, batches of 1 MB",
@@ -53,19 +54,19 @@ _FIGURES: Final = {
     "rebalance_p50_ms": "rebalance of 100 members",
     "rebalance_1000_p50_ms": "rebalance of 1,000 members",
     "cluster_first_ms": "the first `Cluster()` of a test process, with its imports",
-    "cluster_ready_ms": "the second one, with the garbage collection after these imports",
+    "cluster_ready_ms": "the second `Cluster()`, including garbage collection after those imports",
 }
 """Metric of the part "table" -> its label on the page."""
 _OTHERS: Final = {
-    ("apps", "e2e_p50_us"): "from producer to consumer, median at 500 records/s",
+    ("apps", "e2e_p50_us"): "median end-to-end latency at 500 records/s",
     ("apps", "txn_10_per_s"): "transactions with 10 partitions",
     ("apps", "share_10_per_s"): "share group with 10 members",
     ("tls", "tiny_per_s"): "over TLS: requests with one record, 32 connections",
     ("tls", "produce_16k_mb_s"): "over TLS: produce, batches of 16 KB",
-    ("log", "partitions_5000_start_s"): "start with 5,000 partitions",
-    ("log", "recovery_2000_s"): "start after SIGKILL with 2 GB to check",
+    ("log", "partitions_5000_start_s"): "startup with 5,000 partitions",
+    ("log", "recovery_2000_s"): "startup after SIGKILL with 2 GB to recover",
     ("cluster", "replicated_librdkafka_mb_s"): "three nodes: produce with acks=all",
-    ("cluster", "leader_killed_ms"): "three nodes: no writes after SIGKILL of a leader",
+    ("cluster", "leader_killed_ms"): "three nodes: write outage after killing a leader",
 }
 _HEADINGS: Final = {
     "klamm": "klamm", "kafka": "Kafka", "pure": "klamm, pure", "klamm-memory": "klamm in memory", "kfake": "kfake",
@@ -76,77 +77,87 @@ _NOISE: Final = 1.25
 """Runs on one machine differ by this factor."""
 
 _GOALS: Final = """\
-Each figure is klamm's divided by that of Apache Kafka {kafka} in the same run, unless the row names something else.
-"Native" is klamm as it is installed, with its C code; "pure" is `KLAMM_PURE_PYTHON=1`. "Busy" is beside two processes
-that compute all the time. A figure in **bold** misses its goal. [The method](#method) has the machine and the commit.
+This page compares klamm's speed and memory use with Apache Kafka {kafka}. [Method](#method) describes the machine and
+the workloads.
+
+## Ratios and goals
+
+Each number is klamm's result divided by Kafka's in the same run, unless the row names another baseline. A **bold**
+number misses its goal. "Native" is klamm with its C extension, and "pure" is klamm with `KLAMM_PURE_PYTHON=1`. In the
+"busy" columns, two CPU-bound processes ran at the same time.
 """
 _COLD: Final = (
-    "\nOn the {machine} machine Kafka's JVM was still compiling during {subjects}. These ratios favour klamm."
+    "On the {machine} machine, Kafka's JIT compiler was still active during {subjects}. These ratios favour klamm."
 )
 _COLD_PRODUCE: Final = """
-Kafka was not warm for the rates of Produce: with batches of 16 KB it reached {plain} here, but {tls} over TLS in
-another run. Its rates of small requests and of batches are too low, so these ratios overstate klamm's lead."""
+Kafka had not fully warmed up for the Produce benchmarks. With 16 KB batches it reached {plain} here, but {tls}
+over TLS in another run. The ratios for small requests and for batches therefore overstate klamm's lead."""
 _PROFILES: Final = """\
-Profiles show where the time goes in the rows that are near their goal or miss it:
+Profiling shows where the time goes in the benchmarks that miss or barely meet their goal:
 
-| row | profile |
+| Benchmark | Where the time goes |
 | --- | --- |
-| CPU of a small request | The system calls are those of the floor. Besides them it takes 17,000 instructions: \
-a fifth in klamm's C code, and the rest in uvloop and in three short calls of Python. |
-| fetch | Four fifths of the CPU time are the kernel's, mostly for copying from the mapped file to the socket. \
+| CPU per small request | klamm makes the same system calls as the floor. It also executes 17,000 instructions: \
+a fifth in its C extension, and the rest in uvloop and three short Python calls. |
+| fetch | The kernel uses four fifths of the CPU time, mostly to copy from the mapped file to the socket. \
 Kafka uses `sendfile`. |
-| rebalance | A member takes 4,200 bytecodes: 1,850 in the coordinator, 1,250 in connections and 1,100 in codecs. No \
-function stands out. |
-| start, memory and `Cluster()` | Python imports about 280 modules of klamm, of which none takes more than about 1 %. \
-Creating classes and loading bytecode take a third of the time. |
-| pure | Python checks each record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
+| rebalance | Each member costs 4,200 bytecodes: 1,850 in the coordinator, 1,250 in connection handling and 1,100 in \
+codecs. No single function dominates. |
+| startup, memory and `Cluster()` | Python imports about 280 klamm modules, and none of them takes more than about 1 % \
+of the time. Creating classes and loading bytecode take a third. |
+| pure Python | Python validates every record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
-## What clients send
+## Real clients
 
-Each client has its default settings, except those in its name. It sends a JSON record of about 300 bytes to a given
-partition and waits for the acknowledgement, with a flush if the library would linger; with 12 partitions, it sends one
-record to each. The figures are the broker's CPU time for one such step. A proxy has recorded the form of the requests.
+The table shows the broker's CPU time for one send. A client sends a JSON record of about 300 bytes to a fixed
+partition, flushes if the library would otherwise linger, and waits for the acknowledgement. With 12 partitions, it
+sends one record to each. Clients use their default settings unless the row says otherwise. The second column shows
+the requests as a proxy recorded them.
 """
 _METHOD: Final = """\
 ## Method
 
-All servers of a run share the cores with each other and with the load. They take turns in each row, A B C and then
-C B A, so that a slow moment of the machine meets all of them. A figure is the median of its rounds, and
-[benchmarks.json](benchmarks.json) has all {rows} rows, each with its best and worst round. On two cores, differences
-below 25 % mean nothing.
+All servers in a run share the cores with each other and with the load generator. They take turns in the order A B C
+and then C B A, so that a temporary slowdown affects all of them. Each result is the median of several rounds.
+[benchmarks.json](benchmarks.json) has all {rows} results, with their best and worst rounds. On two cores, differences
+below 25 % are not significant.
 
-| | |
+| Topic | Details |
 | --- | --- |
-| settings | No fsync, one replica, no TLS and no ACLs, unless the row says otherwise. Kafka has its default heap. |
-| CPU time | Of all threads of the server, as the scheduler counts it in ns. Kafka's JVM is warmed up first, until \
-its compiler threads rest or for 90 s, and their time is left out. |
-| loads without a client's name | `compat/bench/loadgen` sends the same batch again and again, with acks=all and \
-without a producer id. A small request has one record of 100 bytes; its rate and CPU time are measured \
-once the connections are set up. |
-| the floor | `compat/bench/floor.c` reads each request, appends its batch to a file and responds. It checks nothing. |
-| kfake | The fake cluster of franz-go keeps its data in memory, so its goals are for `klamm start --memory`. |
-| ACLs | Kafka's standard authorizer with one ACL for the topics of the load, and 1,000 for others. |
-| transactions | Ten producers send one record of 100 bytes to each partition. Both servers have \
-`add.partitions.to.txn.retry.backoff.ms=1`: with the default of 20 ms, Kafka's figure mostly measures that pause. |
-| groups | Members send their next request at once, so the time is the coordinator's. A rebalance is that of a classic \
-group. In consumer, share and streams groups both servers are set to wait 1 s between two assignments. |
-| starts | Kafka's times include the start of a JVM, but not `kafka-storage format`. The files are in the page cache. \
-Starts have at most three rounds, and memory has one. \
-The first records are sent with the requests of an idempotent producer and a classic consumer, repeated after 5 ms. |
-| three nodes | Combined nodes with three replicas, `min.insync.replicas=2`, sessions of 2 s and a fetch timeout of \
-1 s in the quorum. The rows for 100 to 10,000 partitions are one round, with one server at a time. |
+| settings | There is no fsync, replication, TLS or authorizer unless the row says otherwise. Kafka has its default \
+heap size. |
+| CPU time | This is the total for all of the server's threads, as counted by the scheduler in nanoseconds. Kafka's \
+JVM is warmed up until its compiler threads are idle, for at most 90 s. Their CPU time is not counted. |
+| rows that name no client | `compat/bench/loadgen` sends the same batch repeatedly, with `acks=all` and no producer \
+id. A small request has one 100-byte record. Its rate and CPU time exclude connection setup. |
+| floor | The floor is a minimal C server, `compat/bench/floor.c`, that shows the lowest possible cost. It reads each \
+request, appends the batch to a file and responds, without any validation. |
+| kfake | kfake is franz-go's fake cluster. It keeps its data in memory, so it is compared with \
+`klamm start --memory`. |
+| ACLs | Kafka's standard authorizer is enabled, with one ACL for the benchmark's topics and 1,000 for other topics. |
+| transactions | Ten producers each send one 100-byte record to every partition. Both servers have \
+`add.partitions.to.txn.retry.backoff.ms=1`, because Kafka's result would otherwise mostly measure the default 20 ms \
+backoff. |
+| groups | Members send their next request immediately, so the result measures the coordinator. The rebalance rows use \
+a classic group. For other group types, both servers are configured to wait 1 s between assignments. |
+| startup | Kafka's times include starting the JVM, but not `kafka-storage format`. All files are in the page cache. \
+Startup is measured in at most three rounds, and memory in one. The first records use the requests of an idempotent \
+producer and a classic consumer, retried every 5 ms. |
+| three nodes | The cluster has combined nodes, three replicas, `min.insync.replicas=2`, a 2 s broker session timeout \
+and a 1 s quorum fetch timeout. The results for 100 to 10,000 partitions are from one round, with one server running \
+at a time. |
 
-Each part of the figures is from one run:
+The results come from these runs, called parts:
 """
 _COMMANDS: Final = """
-The commands need Linux, Java 17, Maven, Go and a C compiler:
+To run the benchmarks, you need Linux, Java 17, Maven, Go and a C compiler:
 
-```
-make bench                                                # a short look; writes .cache/bench.json and a plot
-python -m compat.bench --only java --sides klamm,pure     # some rows and sides; --help lists them
-python -m compat.bench --only tiny --before ../klamm-old  # beside another checkout
-python -m compat.bench.page --measure table busy          # renew these parts, and this page
+```bash
+make bench                                                # a short run; writes .cache/bench.json and a plot
+python -m compat.bench --only java --sides klamm,pure     # some benchmarks and servers; --help lists them
+python -m compat.bench --only tiny --before ../klamm-old  # compares with another checkout
+python -m compat.bench.page --measure table busy          # reruns these parts and updates this page
 ```
 """
 
@@ -212,12 +223,12 @@ def _goals(data: Data) -> Iterator[str]:
     for part, machine in (("table", "quiet"), ("busy", "busy")):
         shares = data["parts"].get(part, {}).get("compiler_shares", {})
         if cold := [f"`{subject}`" for subject, share in shares.items() if share > COLD_SHARE]:
-            yield _COLD.format(machine=machine, subjects=", ".join(cold))
+            yield "\n" + fill(_COLD.format(machine=machine, subjects=", ".join(cold)), 120, break_on_hyphens=False)
     rows = _rows(data, "table")
     plain, tls = (_rows(data, part).get("produce_16k_mb_s", {}) for part in ("table", "tls"))
     if "kafka" in plain and "kafka" in tls and plain["kafka"]["median"] < tls["kafka"]["median"]:
         yield _COLD_PRODUCE.format(plain=_cell(plain, "kafka"), tls=_cell(tls, "kafka"))
-    yield "\nThe figures behind these ratios, on the quiet machine:\n"
+    yield "\n## Absolute results\n\nThese are the results behind the ratios, from the quiet machine:\n"
     cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
     yield from _table(["", *_HEADINGS.values()], cells)
     yield _PROFILES
@@ -231,23 +242,23 @@ def _clients(data: Data) -> Iterator[str]:
         for sender in SENDERS
         for key, label, form in (
             (f"{sender.key}_cpu_us", sender.label, report.form(sent[sender.key]) if sender.key in sent else ""),
-            (f"{sender.key}_acls_cpu_us", "the same, with ACLs", ""),
+            (f"{sender.key}_acls_cpu_us", f"{sender.label}, with ACLs", ""),
         )
         if key in rows
     ]
     if cells:
         yield _CLIENTS
-        yield from _table(["client", "its Produce requests", *(_HEADINGS[side] for side in sides)], cells)
+        yield from _table(["client", "Produce requests", *(_HEADINGS[side] for side in sides)], cells)
 
 
 def _growth(data: Data) -> Iterator[str]:
     if not (rows := _rows(data, "growth")):
         return
-    yield "## Ten times as many\n"
+    yield "## Scaling\n"
     yield (
-        "klamm's CPU time for the same work with each connection, partition or member. The goal is at most "
-        f"{goals.GROWTH_FACTOR_MAX} times\nthat of the size before. [Decision 7]({_DECISION}) has the sizes from which "
-        "to use Kafka.\n"
+        "The table shows klamm's total CPU time as the number of connections, partitions or members grows. The goal "
+        f"is that\nten times as many cost at most {goals.GROWTH_FACTOR_MAX} times as much.\n"
+        f"[The limits of one node]({_DECISION}) explains when to switch to Kafka.\n"
     )
     medians = goals.medians(rows.values())
     factors = {
@@ -278,18 +289,18 @@ def _verdict(row: Mapping[str, Any]) -> str:
 
 
 def _others(data: Data) -> Iterator[str]:
-    yield "## Other loads\n"
+    yield "## Other workloads\n"
     cells = [
         [row["label"], _cell(row, "klamm"), _cell(row, "kafka"), _verdict(row), row["part"]]
         for row in _other_rows(data)
     ]
     yield from _table(["", "klamm", "Kafka", "klamm is", "part"], cells)
-    yield "![The same figures as bars](benchmarks.svg)\n"
+    yield "![The same results as a bar chart](benchmarks.svg)\n"
     medians = {key: row["klamm"]["median"] for key, row in _rows(data, "services").items()}
     if "services_http_start_s" in medians:
         yield (
             f"All HTTP services together add "
-            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to the start and "
+            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to startup and "
             f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
         )
 
@@ -302,7 +313,7 @@ def _parts(data: Data) -> Iterator[list[str]]:
 
 def _lines(data: Data) -> Iterator[str]:
     yield "# Benchmarks\n"
-    yield "Generated by `python -m compat.bench.page`; do not edit.\n"
+    yield "<!-- Generated by `python -m tools.docs` from compat/bench/ and benchmarks.json; do not edit. -->\n"
     for section in (_goals, _clients, _growth, _others):
         yield from section(data)
     yield _METHOD.format(rows=len(data["rows"]))

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from textwrap import fill
 from typing import Any, Final
 
 LIMITED: Final = "klamm with a fetch limit"
 _NAMES: Final = {"confluent_kafka": "librdkafka", "java": "Java"}
 _METHOD: Final = """\
-One broker of each kind runs, both without an initial rebalance delay. The clients have the default intervals and
-timeouts of their libraries. Topics have two partitions, and each gets a record every 20 ms. A second member joins after
-1 s at rest. "Member leaves" lasts until the other member reads both partitions, and a consumer closes 0.2 s after the
-last record. Scenarios whose steps take less than 2 s run three times, and the best time counts. Differences below 0.1 s
-are noise. A new member in Java needs much CPU time, so its figures rise with the load of the machine.
+Each server is a single broker without an initial rebalance delay, and the clients use their libraries' default
+intervals and timeouts. Topics have two partitions, and each partition gets a record every 20 ms. The second member
+joins after the group has been stable for 1 s. "Member leaves" measures the time until the remaining member reads both
+partitions. A consumer is closed 0.2 s after its last record.
 
-```
+Scenarios whose steps take less than 2 s run three times, and the best time counts. Differences below 0.1 s are noise.
+A new Java member needs a lot of CPU time, so its results depend on how busy the machine is.
+
+```bash
 python -m compat.bench.steps --json docs/internals/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
 ```
 """
@@ -52,15 +55,17 @@ def _span(times: list[float]) -> str:
 def lines(run: Mapping[str, Any]) -> Iterator[str]:
     rows = [row for row in run["rows"] if "klamm" in row and "kafka" in row]
     short = [row for row in rows if can_be_shortened(row)]
-    yield "## The steps of a test\n"
-    yield (
-        f"Seconds, from one run on {run['date']} on {run['cores']} cores at a load of {run['load']:.0f}. The "
-        f"{len(short)} steps that a broker can shorten take {sum(map(_klamm, short)):.1f} s together\nwith "
-        f"[the test profile](../guides/running.md#what-the-test-profile-relaxes), "
-        f"and {sum(row['kafka'] for row in short):.1f} s "
-        f"with Kafka. Those with * need `klamm.fetch.max.wait.ms=100`;\nwithout it the sum is "
-        f"{sum(row['klamm'] for row in short):.1f} s. [benchmarks-steps.json](benchmarks-steps.json) has each client.\n"
+    yield "## Typical test steps\n"
+    introduction = (
+        f"The table shows how many seconds the typical steps of a test take. A broker can influence {len(short)} of "
+        f"these measurements. Together they take {sum(map(_klamm, short)):.1f} s with klamm's "
+        f"[test profile](../reference/test-profile.md), and {sum(row['kafka'] for row in short):.1f} s with Kafka. "
+        "The steps marked * use `klamm.fetch.max.wait.ms=100`; without that setting, klamm's total is "
+        f"{sum(row['klamm'] for row in short):.1f} s. The results are from one run on {run['date']}, on "
+        f"{run['cores']} cores shared with other work (load average {run['load']:.0f}), so they are upper bounds. "
+        "[benchmarks-steps.json](benchmarks-steps.json) has the results for each client."
     )
+    yield fill(introduction, 120, break_on_hyphens=False) + "\n"
     yield "| step | group | clients | klamm | Kafka | a broker can shorten it |\n| --- | --- | --- | --- | --- | --- |"
     alike: dict[tuple[str, str, bool], list[Mapping[str, Any]]] = {}
     for row in sorted(rows, key=lambda row: [each["step"] for each in rows].index(row["step"])):

@@ -36,11 +36,11 @@ def test_each_goal_divides_by_its_own_side_and_is_missed_in_its_own_direction() 
     assert list(goals.table("ratio", goals.GOALS, columns)) == [
         "| ratio | goal | klamm | pure |",
         "| --- | --- | --- | --- |",
-        "| small requests a second, 32 connections | ≥ 1.3 | 1.50 | **0.60** |",
-        "| to kfake, in memory: CPU of a small request | ≤ 0.8 | **1.20** |  |",
-        "| to the floor: CPU of a small request | ≤ 2 | 1.50 |  |",
-        "| to itself: CPU with a quota and a fault rule for another client | ≤ 1.1 | **1.50** |  |",
-        "| no ratio: CPU of the first `Cluster()` of a process, in ms | ≤ 150 | 120 |  |",
+        "| small requests per second, 32 connections | ≥ 1.3 | 1.50 | **0.60** |",
+        "| vs. kfake, in memory: CPU per small request | ≤ 0.8 | **1.20** |  |",
+        "| vs. the floor (a minimal C server): CPU per small request | ≤ 2 | 1.50 |  |",
+        "| vs. itself: CPU when another client has a quota and a fault rule | ≤ 1.1 | **1.50** |  |",
+        "| not a ratio: CPU for the first `Cluster()` in a process, in ms | ≤ 150 | 120 |  |",
     ]
 
 
@@ -70,7 +70,7 @@ def test_a_row_that_is_measured_again_replaces_only_itself() -> None:
 def test_the_page_has_a_run_beside_busy_processes_in_columns_of_its_own() -> None:
     quiet = page.renewed(stored(), "table", result(SAMPLES))
     both = page.renewed(quiet, "busy", result({"tiny_per_s": {"klamm": [14.0], "pure": [5.0], "kafka": [10.0]}}))
-    row = "| small requests a second, 32 connections | ≥ 1.3 | 1.50 | **0.60** | 1.40 | **0.50** |"
+    row = "| small requests per second, 32 connections | ≥ 1.3 | 1.50 | **0.60** | 1.40 | **0.50** |"
     assert row in page.files(both)["benchmarks.md"]
 
 

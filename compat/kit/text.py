@@ -7,7 +7,7 @@ from textwrap import wrap
 from typing import Any
 
 WIDTH = 140
-"""Characters of a line of prose in the pages of docs/."""
+"""The width at which long lines are wrapped."""
 SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
 """Modules of cases whose steps depend on earlier ones."""
 

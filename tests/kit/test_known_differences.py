@@ -63,12 +63,7 @@ def test_every_difference_says_whether_it_can_hide_a_bug():
 
 
 def test_one_section_has_all_that_the_test_profile_relaxes():
-    section = (
-        (DOCS / "guides/running.md")
-        .read_text()
-        .partition("## What the test profile relaxes\n")[2]
-        .partition("\n## ")[0]
-    )
+    section = (DOCS / "reference/test-profile.md").read_text()
     assert dict(re.findall(r"^\| `([a-z.]+)` \| (\w+) \|", section, re.MULTILINE)) == PROFILES[TEST]
     lenient = [anchor(f"{entry.number}. {entry.title}") for entry in KNOWN if entry.is_lenient]
     assert sorted(re.findall(r"differences.md#([\w-]+)", section)) == sorted(lenient)

@@ -106,15 +106,15 @@ KNOWN: Sequence[Known] = (
     Known(
         2,
         "A fetch never ends in the middle of a batch",
-        "Kafka cuts its response at max_bytes, so the last batch can be incomplete, and clients must ignore that "
-        "part. klamm ends with the last complete batch that fits. Both send the first batch completely, whatever its "
-        "size.",
+        "Kafka cuts a fetch response off at max_bytes, so the last batch can be incomplete and clients must ignore "
+        "it. klamm stops after the last complete batch that fits. Both servers always send the first batch whole, "
+        "whatever its size.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
     Known(
         3,
-        "Produce: a partition whose records are null",
+        "Produce with null records",
         "Kafka's request handler fails and sends no response, so the client waits until its timeout. klamm returns "
         "INVALID_RECORD.",
         at(
@@ -144,7 +144,7 @@ KNOWN: Sequence[Known] = (
     Known(
         5,
         "IncrementalAlterConfigs with an unknown operation",
-        "Kafka fails with an unexpected exception: UNKNOWN_SERVER_ERROR without a message. klamm returns "
+        "Kafka fails with an unexpected exception and returns UNKNOWN_SERVER_ERROR without a message. klamm returns "
         "INVALID_REQUEST with a message that names the operation.",
         at(
             "configs.incremental_topic",
@@ -157,8 +157,8 @@ KNOWN: Sequence[Known] = (
     Known(
         6,
         "Metadata for a topic with neither name nor id",
-        "Kafka fails with an unexpected exception: UNKNOWN_SERVER_ERROR. klamm returns UNKNOWN_TOPIC_ID for that "
-        "topic, and the others as usual.",
+        "Kafka fails with an unexpected exception and returns UNKNOWN_SERVER_ERROR. klamm returns UNKNOWN_TOPIC_ID "
+        "for that topic, and describes the other topics as usual.",
         at(
             "metadata.by_id",
             "neither",
@@ -187,8 +187,8 @@ KNOWN: Sequence[Known] = (
     Known(
         10,
         "DescribeTopicPartitions with an empty topic name",
-        "Kafka fails with an unexpected exception: UNKNOWN_SERVER_ERROR. klamm returns INVALID_TOPIC_EXCEPTION, as "
-        "for any other invalid name.",
+        "Kafka fails with an unexpected exception and returns UNKNOWN_SERVER_ERROR. klamm returns "
+        "INVALID_TOPIC_EXCEPTION, as for any other invalid name.",
         at(
             "metadata.describe_topic_partitions",
             "name ''",
@@ -199,9 +199,9 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         11,
-        "Fetch by topic id: the zero id before another unknown id",
-        "Kafka fails with an unexpected exception: UNKNOWN_SERVER_ERROR for the whole request. klamm responds for "
-        "each partition, with UNKNOWN_TOPIC_ID for these.",
+        "Fetch with the zero topic id followed by another unknown id",
+        "Kafka fails with an unexpected exception and returns UNKNOWN_SERVER_ERROR for the whole request. klamm "
+        "returns UNKNOWN_TOPIC_ID for the affected partitions only.",
         at(
             "fetch.zero_id",
             "before an unknown id",
@@ -219,55 +219,59 @@ KNOWN: Sequence[Known] = (
     Known(
         12,
         "The first request for a new topic, a coordinator or a producer id",
-        "Kafka returns UNKNOWN_TOPIC_OR_PARTITION for the Metadata request that creates a topic, "
-        "COORDINATOR_NOT_AVAILABLE for the FindCoordinator request that creates an internal one, and "
-        "COORDINATOR_LOAD_IN_PROGRESS for the first InitProducerId request of a broker. The client repeats them. "
-        "klamm waits for the controller for up to 2 s, so the first request usually succeeds. After the deletion "
-        "of a topic it responds like Kafka. To CreateTopics, CreatePartitions and a Metadata request that creates a "
-        "topic, klamm responds when all brokers serve the new partitions, or after 2 s; Kafka's brokers can refuse "
-        "them for some milliseconds more.",
+        "Kafka answers three first requests with a retriable error. The Metadata request that auto-creates a topic "
+        "gets UNKNOWN_TOPIC_OR_PARTITION. The FindCoordinator request that creates an internal topic gets "
+        "COORDINATOR_NOT_AVAILABLE. A broker's first InitProducerId request gets COORDINATOR_LOAD_IN_PROGRESS. klamm "
+        "waits up to 2 s for the controller instead, so the first request usually succeeds. For a topic that was "
+        "deleted, klamm responds as Kafka does. When a request creates topics or partitions, klamm also waits up to 2 "
+        "s until all brokers serve them. Kafka's brokers may reject requests for the new partitions for a few "
+        "milliseconds after the response.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
     Known(
         13,
-        "The loggers of a broker",
-        "Both list and change their own loggers (KIP-412), whose names are those of the parts of each program.",
+        "Broker logger names",
+        "Both servers let you list and change their loggers (KIP-412). The logger names differ, because they follow "
+        "each program's own modules.",
         (
             *at("configs.broker_loggers", "all loggers", *_LOGGERS),
             *at("random_requests.DescribeConfigs", "*'resourceType': 8*", *_LOGGERS),
         ),
-        hides="Only in a program that names one of klamm's own loggers.",
+        hides="Only if your program uses the name of a klamm logger.",
     ),
     Known(
         14,
         "ListOffsets by time, when the records of that time are deleted",
-        "Kafka searches only the first segment whose highest timestamp is high enough. If all its records of that "
-        "time are below the log start or removed by compaction, Kafka returns no offset, and a consumer with that "
-        "start time begins at the end. klamm continues with the next segment and returns the first existing record.",
+        "Kafka searches only the first segment whose highest timestamp is high enough. That segment's matching "
+        "records may all have been deleted or compacted away. Kafka then returns no offset, and a consumer that seeks "
+        "to that time starts at the end of the log. klamm continues with the next segment and returns the first "
+        "existing record.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
     Known(
         16,
-        "AlterClientQuotas: host names",
-        "For the quota of an address, Kafka's controller resolves the host name and refuses one that it cannot "
-        "resolve. klamm's controller makes no network requests for a decision, and accepts every valid host name.",
+        "AlterClientQuotas with an unresolvable host name",
+        "When you set an IP quota for a host name, Kafka's controller resolves the name and rejects it if the lookup "
+        "fails. klamm's controller never makes network requests to decide on a change, so it accepts any well-formed "
+        "host name.",
         at(
             "client_quotas.hosts_that_nobody_knows",
             "a host",
             (".entries[].errorCode", "0", "42"),
             (".entries[].errorMessage", "None", "<text>"),
         ),
-        hides="It can hide a misspelt host name. Whether a name resolves depends on the controller's machine, so a "
-        "test with Kafka on another machine cannot show it either. Addresses are checked as in Kafka.",
+        hides="It can hide a misspelt host name. A test against Kafka on another machine would not be reliable "
+        "either, because name resolution depends on the controller's machine. IP addresses are validated as in "
+        "Kafka.",
     ),
     Known(
         17,
-        "FetchSnapshot: errors",
-        "Kafka creates a response with the error (SNAPSHOT_NOT_FOUND, FENCED_LEADER_EPOCH, ...), but cannot encode "
-        "it because a required field is missing. The client gets UNKNOWN_SERVER_ERROR without topics. A request "
-        "without partitions ends Kafka's controller. klamm returns the actual error.",
+        "FetchSnapshot errors",
+        "Kafka builds a response with the right error, such as SNAPSHOT_NOT_FOUND or FENCED_LEADER_EPOCH, but fails "
+        "to encode it because a required field is missing. The client gets UNKNOWN_SERVER_ERROR with no topics. A "
+        "request without partitions crashes Kafka's controller. klamm returns the actual error.",
         (
             *at("quorum.snapshots", ("the log, *", "another topic, *", "partition 1, *"), (".errorCode", "0", "-1")),
             *at(
@@ -286,18 +290,19 @@ KNOWN: Sequence[Known] = (
     Known(
         19,
         "BrokerRegistration with the id of the only broker",
-        "A klamm broker in the process of the only controller has no session while it is the only broker: it cannot"
-        " become unreachable alone, and after a kill it can register again at once. A second broker with its id "
-        "gets the other errors of its registration; Kafka returns DUPLICATE_BROKER_REGISTRATION first.",
+        "If klamm's only broker shares a process with the only controller, the broker has no session. It needs none, "
+        "because it cannot become unreachable on its own, and this lets it register again immediately after a crash. "
+        "If a second broker registers with the same id, Kafka returns DUPLICATE_BROKER_REGISTRATION. klamm skips that "
+        "check and returns the registration's other errors.",
         at("controllers.register_brokers", "the id of a broker that lives", (".errorCode", "119", "101")),
         hides=_BOTH_FAIL,
     ),
     Known(
         20,
         "AlterConfigs and IncrementalAlterConfigs sent to a controller",
-        "Kafka's brokers refuse a null value and an unknown type of resource before they forward a request. Its "
-        "controllers accept the null value, and return UNSUPPORTED_VERSION for the type. klamm's controllers refuse"
-        " both with INVALID_REQUEST, like brokers.",
+        "Kafka's brokers reject a null value or an unknown resource type before they forward a request. Kafka's "
+        "controllers, however, accept the null value and return UNSUPPORTED_VERSION for the unknown type. klamm's "
+        "controllers reject both with INVALID_REQUEST, as brokers do.",
         (
             *at(
                 "controller_listener.settings",
@@ -307,13 +312,13 @@ KNOWN: Sequence[Known] = (
             ),
             *at("controller_listener.settings", "an unknown kind", (".responses[].errorCode", "42", "35")),
         ),
-        hides="No: klamm refuses more than Kafka.",
+        hides="No: klamm is stricter than Kafka here.",
     ),
     Known(
         21,
         "DescribeUserScramCredentials sent to a controller",
-        "Kafka's controllers advertise this API and fail, with UNKNOWN_SERVER_ERROR or without a response. klamm's "
-        "controllers respond like its brokers.",
+        "Kafka's controllers advertise this API, but then return UNKNOWN_SERVER_ERROR or no response at all. klamm's "
+        "controllers give the same response as its brokers.",
         (
             *at(
                 _ON_CONTROLLER,
@@ -335,30 +340,31 @@ KNOWN: Sequence[Known] = (
                 ),
             ),
         ),
-        hides="Only in a program that writes this request itself: Kafka's admin client refuses to send it to a "
+        hides="Only if your program builds this request itself. Kafka's admin client refuses to send it to a "
         "controller.",
     ),
     Known(
         22,
-        "DescribeTopicPartitions with a cursor far after the last partition",
-        "Kafka continues counting from the cursor. Above the largest int32 its next cursor is negative, and Kafka "
-        "itself refuses that cursor. klamm continues with the next topic.",
+        "DescribeTopicPartitions with a cursor far beyond the last partition",
+        "Kafka keeps counting from the cursor. Near the largest int32, the next cursor overflows to a negative "
+        "number, which Kafka itself then rejects. klamm continues with the next topic.",
         at(
             "random_requests.DescribeTopicPartitions",
             "*'partitionIndex': 2147483647*",
             (".nextCursor", "None", "{'topicName': '*', 'partitionIndex': -2147483648}"),
         ),
-        hides="No: clients repeat the cursor of the last response, which is never that large.",
+        hides="No: clients send back the cursor from the previous response, which is never that large.",
     ),
     Known(
         25,
-        "Addresses of a listener on all interfaces",
-        "Without an entry in advertised.listeners, Kafka gives all clients the name of its machine, which many cannot "
-        "resolve; if there are only entries for other listeners, clients get no address at all. klamm gives each client"
-        " the address that it has connected to. The compared servers listen on 127.0.0.1, where both are the same.",
+        "The advertised address of a listener on all interfaces",
+        "If the listener has no entry in advertised.listeners, Kafka advertises the machine's host name, which many "
+        "clients cannot resolve. If only other listeners have entries, Kafka advertises no address at all. klamm "
+        "gives each client the address that the client connected to. The comparison does not show this, because both "
+        "servers listen on 127.0.0.1 there.",
         test="tests/server/network/test_auto_advertise.py",
-        hides="Not in a client program. It can hide that a configuration meant for Kafka lacks `advertised.listeners`; "
-        "with that setting both servers give the same addresses.",
+        hides="Not in a client program. It can hide that a configuration meant for Kafka lacks "
+        "`advertised.listeners`. With that setting, both servers advertise the same addresses.",
     ),
     Known(
         30,
@@ -379,27 +385,29 @@ KNOWN: Sequence[Known] = (
     Known(
         31,
         "WriteTxnMarkers with a negative epoch",
-        "Kafka's request handler fails: UNKNOWN_SERVER_ERROR. klamm returns INVALID_PRODUCER_EPOCH.",
+        "Kafka's request handler fails and returns UNKNOWN_SERVER_ERROR. klamm returns INVALID_PRODUCER_EPOCH.",
         at("markers.places", "epoch -1", (".markers[].topics[].partitions[].errorCode", "47", "-1")),
         hides=_BOTH_FAIL,
     ),
     Known(
         32,
-        "The last stable offset if the log start is inside the first batch of an open transaction",
-        "Kafka returns the first offset of that batch, which is below the log start and cannot be read. klamm returns "
-        "the log start.",
+        "The last stable offset after deleting part of an open transaction",
+        "This applies when the log start offset lies inside the first batch of an open transaction. Kafka returns "
+        "that batch's first offset, which is below the log start offset and cannot be read. klamm returns the log "
+        "start offset.",
         at(
             "markers.records_deleted",
             "below 3, *",
             (".responses[].partitions[].lastStableOffset", "3", "2"),
             (".topics[].partitions[].offset", "3", "2"),
         ),
-        hides="No: no consumer can read below the log start, so both values give it the same records.",
+        hides="No: consumers cannot read below the log start offset, so they get the same records either way.",
     ),
     Known(
         34,
         "Streams groups: a topology with a repeated subtopology",
-        "Kafka fails with an unexpected exception: UNKNOWN_SERVER_ERROR. klamm returns STREAMS_INVALID_TOPOLOGY.",
+        "Kafka fails with an unexpected exception and returns UNKNOWN_SERVER_ERROR. klamm returns "
+        "STREAMS_INVALID_TOPOLOGY.",
         at(
             "streams_groups.topologies",
             "a repeated part",
@@ -411,17 +419,17 @@ KNOWN: Sequence[Known] = (
     Known(
         35,
         "Streams groups: a response with tasks is lost",
-        "Kafka sends new tasks only once. If that response does not arrive, nobody processes them until the next "
-        "assignment. klamm sends a member its tasks again when the request names others.",
+        "Kafka sends a member its new tasks only once. If that response is lost, nobody processes the tasks until the "
+        "next assignment. klamm resends the tasks whenever a member's heartbeat reports different ones.",
         test="tests/coordinators/streams/test_streams_groups.py",
         is_lenient=True,
     ),
     Known(
         36,
-        "State of share groups: a topic without partitions",
-        "If one of the topics in a ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState or "
-        "ReadShareGroupStateSummary request has no partitions, Kafka does nothing and returns no results. klamm serves "
-        "the other topics.",
+        "Share group state requests for a topic without partitions",
+        "This concerns ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and "
+        "ReadShareGroupStateSummary. If one topic in the request has no partitions, Kafka ignores the whole request "
+        "and returns no results. klamm handles the other topics.",
         (
             *_other_topic("read", "'stateEpoch': 1, 'startOffset': 5, 'stateBatches': []"),
             *_other_topic("summary", "'stateEpoch': 1, 'leaderEpoch': 0, 'startOffset': 5"),
@@ -431,9 +439,9 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         37,
-        "Access rules with ANY or MATCH",
-        "These values are only for filters. Kafka refuses all rules of the request with UNKNOWN_SERVER_ERROR. klamm "
-        "refuses the invalid rule with INVALID_REQUEST, and creates the others.",
+        "Creating an ACL with ANY or MATCH",
+        "These values are only valid in filters. Kafka rejects all ACLs in the request with UNKNOWN_SERVER_ERROR. "
+        "klamm rejects the invalid ACL with INVALID_REQUEST, and creates the others.",
         at(
             "access_rules.odd_rules",
             ("type 1", "pattern 1", "pattern 2", "operation 1", "permission 1"),
@@ -442,19 +450,19 @@ KNOWN: Sequence[Known] = (
             (".results[1].errorCode", "0", "-1"),
             (".results[1].errorMessage", "", "None"),
         ),
-        hides="No: the invalid rule fails on both servers, and Kafka's admin client refuses to send it.",
+        hides="No: the invalid ACL fails on both servers, and Kafka's admin client refuses to send it.",
     ),
     Known(
         38,
-        "A change of loggers without permission",
-        "Kafka sends no error message for it. klamm sends the same message as for other settings of a broker.",
+        "Changing a logger without permission",
+        "Kafka returns the error code without a message. klamm adds the same message as for other broker settings.",
         at("rights.*", "*", (".responses[5].errorMessage", "<text>", "None")),
         hides=_BOTH_FAIL,
     ),
     Known(
         39,
         "ListPartitionReassignments without permission",
-        "Kafka lists the requested partitions, without replicas, beside the error. klamm lists nothing.",
+        "Along with the error, Kafka lists the requested partitions without replicas. klamm lists nothing.",
         at(
             "rights.*",
             "*",
@@ -469,58 +477,62 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         40,
-        "AlterShareGroupOffsets: ids of refused topics",
-        "Kafka returns the id of a topic that the client may not read. klamm returns only the requested name.",
+        "AlterShareGroupOffsets for an unauthorized topic",
+        "Kafka reveals the id of a topic that the client is not allowed to read. klamm returns only the name from the "
+        "request.",
         at("rights.*", "*", (".responses[].topicId", ZERO_ID, "<id of *>")),
         hides="No: the request fails on both servers, and klamm reveals less.",
     ),
     Known(
         41,
         "Fetches over a quota",
-        "For a client that exceeds `consumer_byte_rate`, Kafka reads the records, but sends none. A batch that is "
-        "larger than the quota of ten seconds never arrives. klamm sends the records, and the client waits "
-        "afterwards.",
+        "If a client exceeds `consumer_byte_rate`, Kafka reads the records but does not send them. A batch larger "
+        "than ten seconds' worth of quota is therefore never delivered. klamm sends the records and throttles the "
+        "client afterwards.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
     Known(
         42,
         "Very large regular expressions",
-        "In klamm a regular expression can have 100,000 elements with its repetitions written out, and 200 nested "
-        "groups. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka has no limit but its memory and stack.",
+        "klamm limits a regular expression to 200 nested groups, and to 100,000 elements after expanding its "
+        "repetitions. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka is limited only by its memory and stack.",
         test="tests/patterns/test_patterns.py",
-        hides="No: klamm refuses more than Kafka.",
+        hides="No: klamm is stricter than Kafka here.",
     ),
     Known(
         43,
         "Dead letters of a large compressed batch",
-        "Kafka omits the copies of all records of a compressed batch that exceeds the limit of the dead-letter topic "
-        "after decompression. klamm copies each record that fits the topic, unless the batch also exceeds 16 MB.",
+        "A compressed batch may exceed the dead-letter topic's size limit once it is decompressed. Kafka then copies "
+        "none of the batch's records to that topic. klamm copies each record that fits, unless the batch also exceeds "
+        "16 MB.",
         test="tests/server/shares/test_dead_letters.py",
         is_lenient=True,
     ),
     Known(
         44,
         "Which records a share fetch gets first",
-        "klamm begins with the partition that has waited longest, Kafka rotates by the epoch of the session. After "
-        "DeleteRecords Kafka delivers the deleted part of a batch; klamm delivers no record below the log start.",
+        "klamm starts with the partition that has waited longest, whereas Kafka rotates through the partitions by "
+        "session epoch. Also, after DeleteRecords removes part of a batch, Kafka still delivers that part. klamm "
+        "never delivers records below the log start offset.",
         test="tests/server/shares/test_share_reads.py",
-        hides="Kafka does not promise an order of partitions. A test that deletes a part of a batch, and expects that "
-        "a share consumer does not get these records, can pass on klamm alone.",
+        hides="The order cannot, because Kafka does not guarantee one. However, a test that deletes part of a batch "
+        "and expects a share consumer to skip those records may pass only on klamm.",
     ),
     Known(
         45,
-        "Two assignors that equally many members prefer",
-        "Kafka then raises the epoch of a consumer group with every heartbeat. klamm keeps it.",
+        "A tie between two preferred assignors",
+        "If two assignors are preferred by the same number of members, Kafka increments the consumer group's epoch "
+        "with every heartbeat. klamm leaves the epoch unchanged.",
         test="tests/coordinators/consumer/test_consumer_groups.py",
-        hides="No: members get the same partitions, only their epochs differ.",
+        hides="No: members get the same partitions, and only their epochs differ.",
     ),
     Known(
         46,
-        "Error messages with the state of Kafka's process",
-        "For some requests without permission on the cluster, Kafka's message is a dump of its request object, with "
-        "connection ids and hash codes. For two invalid settings it is that of a Java exception. klamm sends a "
-        "sentence that names the cause.",
+        "Error messages that expose Kafka's internals",
+        "For some requests that lack a cluster permission, Kafka's error message is a dump of its request object, "
+        "with connection ids and hash codes. For two invalid settings, it is the text of a Java exception. klamm's "
+        "message states the cause instead.",
         hides="Only in a test that compares these messages; the error codes are equal.",
         texts=(
             Place("rights.*", "*", "*.errorMessage", "Cluster authorization failed.", "Request Request(*"),
@@ -534,16 +546,16 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         47,
-        "Names of Java classes in settings of brokers",
-        "Kafka refuses a class that it cannot load. klamm loads no classes: it accepts the name and logs that it has "
-        "no effect, or refuses it if it asks for protection.",
+        "Java class names in broker settings",
+        "Kafka rejects a class that it cannot load. klamm cannot load any classes, so it accepts the name and logs "
+        "that the setting has no effect. It rejects the name if the setting is security-relevant.",
         at(
             "wrong_settings.of_brokers",
             "*metric.reporters*",
             (".responses[].errorCode", "0", "42"),
             (".responses[].errorMessage", "None", "<text>"),
         ),
-        hides="It can hide a misspelt class name. Which classes exist depends on the installation of Kafka.",
+        hides="It can hide a misspelt class name. Which classes exist depends on the Kafka installation.",
         texts=at(
             "wrong_settings.of_brokers",
             "*.class'*",
@@ -556,61 +568,65 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         48,
-        "A minimum compaction lag above the maximum, for brokers",
-        "Kafka accepts such a change while it runs, although it does not start with these values. klamm refuses it.",
+        "A broker's minimum compaction lag above its maximum",
+        "Kafka accepts this as a dynamic change, although it would not start with these values. klamm rejects the "
+        "change.",
         at(
             "wrong_settings.of_brokers_together",
             "*log.cleaner.min.compaction.lag.ms*",
             (".responses[].errorCode", "42", "0"),
             (".responses[].errorMessage", "<text>", "None"),
         ),
-        hides="No: klamm refuses more than Kafka.",
+        hides="No: klamm is stricter than Kafka here.",
     ),
     Known(
         49,
         "Several invalid settings in one request",
-        "The message names one of them. Kafka and klamm check them in different orders.",
+        "The error message names only one of the invalid settings. Kafka and klamm check them in a different order, "
+        "so they may name different ones.",
         hides="Only in a test that compares this message; the error codes are equal.",
         texts=at("random_requests.IncrementalAlterConfigs", "*", ("*", "Can't APPEND to *", "Can't APPEND to *")),
     ),
     Known(
         50,
         "Members of consumer, share and streams groups learn of a change at once",
-        "Kafka's responses have a heartbeat interval of 5 s, and a group gets at most one assignment a second. In "
-        "klamm the interval is 100 ms while a group changes, and grows to 5 s at rest, when the response to a "
-        "heartbeat waits for news. There is no minimum time between assignments, nor Kafka's 10 s between two "
-        "look-ups of the topics for a pattern. Intervals that are set for the broker or the group count as in Kafka.",
+        "Kafka tells members to send a heartbeat every 5 s, and computes at most one assignment per second for each "
+        "group. klamm uses an interval of 100 ms while a group is changing. In a stable group the interval grows to 5 "
+        "s, and klamm delays each heartbeat response until there is an update. klamm reassigns small groups without a "
+        "delay, and does not wait Kafka's 10 s between refreshes of a pattern subscription. Intervals that you set "
+        "explicitly for the broker or the group apply as in Kafka.",
         test="tests/server/test_group_pace.py",
         is_lenient=True,
     ),
     Known(
         51,
         "A waiting fetch ends when another request arrives",
-        "In Kafka a request waits until the Fetch or ShareFetch before it on its connection has records, or has "
-        "waited for `max_wait_ms`. klamm ends such a fetch, unless its `min_bytes` is above 1. Another fetch does not "
-        "end it, except for the Fetch that closes a session.",
+        "Kafka handles one request per connection at a time. A request that follows a Fetch or ShareFetch therefore "
+        "waits until the fetch has records or reaches `max_wait_ms`. klamm completes the fetch early instead, unless "
+        "its `min_bytes` is above 1. A second fetch does not have this effect, unless it is a Fetch that closes the "
+        "session.",
         test="tests/server/test_no_waits.py",
         is_lenient=True,
     ),
     Known(
         52,
         "A new group of kafka-python waits 150 ms",
-        "If the first member of an empty classic group is kafka-python, the initial rebalance delay is at least 150 "
-        "ms. kafka-python joins before it has the metadata of its topics. Without a delay it assigns nothing and "
-        "joins again, and version 3.0 then sometimes never reads a record. Kafka's default delay of 3 s prevents "
-        "that, too. Other clients do not wait.",
+        "If the first member of an empty classic group is kafka-python, klamm uses an initial rebalance delay of at "
+        "least 150 ms. kafka-python joins before it has loaded its topics' metadata. Without a delay, it assigns "
+        "nothing and rejoins, and version 3.0 then sometimes never reads a record. Kafka's default delay of 3 s also "
+        "prevents this. Other clients are not delayed.",
         test="tests/server/test_first_rebalance.py",
         is_lenient=True,
     ),
     Known(
         53,
-        "A change of TLS or SASL settings that an open listener would ignore",
-        "An open listener only applies new key stores and trust stores. Kafka accepts new values of its other "
-        "settings, such as `sasl.enabled.mechanisms`, and goes on with the old ones. klamm refuses them with "
-        "INVALID_REQUEST, so that nobody relies on a protection that is not in effect. It accepts settings that have "
-        "no effect in klamm, such as `sasl.kerberos.min.time.before.relogin`.",
+        "Changing TLS or SASL settings on an open listener",
+        "An open listener can only pick up new key stores and trust stores. Kafka accepts changes to the listener's "
+        "other settings, such as `sasl.enabled.mechanisms`, but keeps using the old values. klamm rejects such "
+        "changes with INVALID_REQUEST, so that nobody relies on a setting that is not in effect. It does accept "
+        "settings that never have an effect in klamm, such as `sasl.kerberos.min.time.before.relogin`.",
         test="tests/server/security/test_listener_changes.py",
-        hides="No: klamm refuses more than Kafka.",
+        hides="No: klamm is stricter than Kafka here.",
     ),
 )
 

@@ -213,187 +213,189 @@ REASONS: tuple[Reason, ...] = (
     Reason(
         "unreadable leader epochs",
         "`leader-epoch-checkpoint` cannot be read",
-        "the log directory goes offline, or the broker ends with an exception",
-        "the epochs are taken from the headers of the batches, with a warning",
-        "the batches contain the same information; one damaged text file should not stop all partitions",
+        "The log directory goes offline, or the broker exits with an exception",
+        "It logs a warning and rebuilds the epochs from the batch headers",
+        "The batches contain the same information, and one damaged text file should not stop all partitions",
         _epochs_malformed,
     ),
     Reason(
         "missing leader epochs",
-        "`leader-epoch-checkpoint` is missing or empty, and its batches exist",
-        "only the epochs of the batches that recovery reads",
-        "the epochs of all batches",
-        "followers and consumers that request the end of an epoch get the right response instead of none",
+        "`leader-epoch-checkpoint` is missing or empty, but the log has batches",
+        "It restores only the epochs of the batches that recovery reads",
+        "It restores the epochs of all batches",
+        "Followers and consumers that ask for an epoch's end offset should get the right answer",
         _epochs_missing,
     ),
     Reason(
         "leader epochs that contradict the batches",
         "`leader-epoch-checkpoint` contradicts the headers of batches that recovery reads",
-        "the file is used, unless a batch has a higher epoch than the whole file",
-        "the batches are used, and the file only for epochs whose first batches compaction has removed",
-        "a file from before a truncation would keep in-sync replicas from finding where their logs differ",
+        "It trusts the file, unless a batch has a higher epoch than any in the file",
+        "It trusts the batches, and uses the file only for epochs whose first batches were compacted away",
+        "A stale file from before a truncation would prevent in-sync replicas from finding where their logs diverge",
         _epochs_contradicted,
     ),
     Reason(
         "a file name without an offset",
-        "a file with the suffix of an index, a log or a snapshot has no number as its name",
-        "the broker ends with a NumberFormatException",
-        "the file is ignored",
-        "it belongs to no segment",
+        "An index, log or snapshot file has a name that is not a number",
+        "The broker exits with a NumberFormatException",
+        "It ignores the file",
+        "The file does not belong to any segment",
         _stray_name,
     ),
     Reason(
         "an invalid transaction index",
-        "an entry of a `.txnindex` has another version than 0, or the entries are not in ascending order",
-        "the broker ends with an exception",
-        "the file is rebuilt from the batches",
-        "the batches contain the same information",
+        "A `.txnindex` entry has a version other than 0, or the entries are not in ascending order",
+        "The broker exits with an exception",
+        "It rebuilds the file from the batches",
+        "The batches contain the same information",
         _txnindex_refused,
     ),
     Reason(
         "a marker without its transaction",
-        "a missing segment, or a readable snapshot of another log, hides where a transaction began",
-        "the broker ends with an exception",
-        "the marker is ignored",
-        "the records exist and can be served",
+        "The start of a transaction cannot be found, because a segment is missing or a snapshot comes from another log",
+        "The broker exits with an exception",
+        "It ignores the marker",
+        "The records exist and can be served",
         _transaction_state_refused,
     ),
     Reason(
         "wrong indexes",
-        "an `.index` or `.timeindex` is wrong in a segment that recovery does not read",
-        "the file is used: reads begin at a wrong position, and lookups by time miss records",
-        "an entry is used only if it agrees with its batch, and the last time entry only if it agrees with the "
-        "last batches; otherwise, or if a file is missing, both indexes are rebuilt",
-        "a wrong index must not return wrong bytes or make retention delete too early",
+        "An `.index` or `.timeindex` is wrong in a segment that recovery does not read",
+        "It trusts the file, so reads start at the wrong position and timestamp lookups miss records",
+        "It checks each entry against its batch before use, and the last time index entry against the last batches. "
+        "If a check fails or a file is missing, it rebuilds both indexes",
+        "A wrong index must not cause wrong reads or make retention delete data too early",
         _index_not_checked,
     ),
     Reason(
         "a wrong transaction index",
-        "a `.txnindex` contradicts the batches in a segment that recovery does not read",
-        "the file is used: aborted records are served as committed ones, or the reverse",
-        "an entry must agree with the marker and the first batch; otherwise the file is rebuilt",
-        "a wrong index must not return wrong records",
+        "A `.txnindex` contradicts the batches in a segment that recovery does not read",
+        "It trusts the file, so aborted records are served as committed, or vice versa",
+        "It checks each entry against the transaction's marker and first batch, and rebuilds the file if they disagree",
+        "A wrong index must not make consumers see the wrong records",
         _txnindex_not_checked,
     ),
     Reason(
-        "the end of the log after a wrong index",
-        "the index of the last segment, or the segment itself, is wrong after a clean stop",
-        "the end of the log is searched from the position in the index. It can be too low, so that offsets are "
-        "used twice and later epochs are lost, or the broker ends with an exception",
-        "the log ends after the last complete batch of the file",
-        "an offset must not be used twice",
+        "a wrong index in the last segment",
+        "After a clean shutdown, the last segment or its index is damaged",
+        "It searches for the end of the log from the position in the index. The result can be too low, so that "
+        "offsets are reused and later epochs are lost, or the broker exits with an exception",
+        "It ends the log after the file's last complete batch",
+        "An offset must never be used twice",
         _end_by_wrong_index,
     ),
     Reason(
-        "an incomplete batch after a clean stop",
-        "the last segment ends with an incomplete batch although the stop was clean",
-        "the bytes stay, and the next batch is appended after them, where no consumer can read it",
-        "the bytes are removed, with a warning",
-        "appended records must be readable",
+        "an incomplete batch after a clean shutdown",
+        "The last segment ends with an incomplete batch, although the shutdown was clean",
+        "It keeps the bytes and appends the next batch after them, where no consumer can read it",
+        "It logs a warning and removes the bytes",
+        "Appended records must be readable",
         _clean_tail,
     ),
     Reason(
         "offsets that do not increase",
-        "a batch above the recovery point has a valid CRC, but its offset is not higher than the previous one "
-        "(the CRC does not cover the offset)",
-        "the batch is served with the wrong offset. If an index entry points to it, the whole segment is emptied,"
-        " or the broker ends with an exception",
-        "the log ends before the batch, as before any other damage",
-        "a record must not be served with an offset that it never had",
+        "A batch above the recovery point has a valid CRC, but its offset is not higher than the previous batch's. "
+        "The CRC does not cover the offset",
+        "It serves the batch with the wrong offset. If an index entry points to the batch, the whole segment is "
+        "emptied or the broker exits with an exception",
+        "It truncates the log before the batch, as for any other damage",
+        "A record must not be served with an offset that it never had",
         _out_of_order,
     ),
     Reason(
-        "a batch of an unknown version",
-        "the magic byte of a batch above the recovery point is higher than 2 (the CRC does not cover it)",
-        "the batch is kept, and no client can read beyond it",
-        "the log ends before the batch, as before any other damage",
-        "no client can read the batch",
+        "a batch with an unknown format version",
+        "A batch above the recovery point has a magic byte higher than 2. The CRC does not cover this byte",
+        "It keeps the batch, and no client can read past it",
+        "It truncates the log before the batch, as for any other damage",
+        "No client can read the batch",
         _magic,
     ),
     Reason(
         "lost producer state",
-        "snapshots are missing after a clean stop, or recovery has read a segment because of its missing index",
-        "snapshots after that segment are removed. Without any snapshot, all producers and open transactions are lost",
-        "valid snapshots are kept, and later producer state is read from the batches",
-        "a duplicate must not be accepted as a new batch, and an open transaction must not count as finished",
+        "Producer snapshots are missing after a clean shutdown, or recovery reread a segment because its index was "
+        "missing",
+        "It deletes the snapshots after that segment. If no snapshot is left, all producers and open transactions are "
+        "forgotten",
+        "It keeps the valid snapshots, and rebuilds later producer state from the batches",
+        "A duplicate must not be accepted as a new batch, and an open transaction must not count as finished",
         _producers_kept,
     ),
     Reason(
         "a damaged segment without its index",
-        "the `.index` of a damaged segment below the recovery point is missing",
-        "the segment is read again and truncated at the damage, in the middle of the log",
-        "only the indexes are rebuilt; the damage stays where it is",
-        "the batches after the damage can still be read",
+        "A damaged segment below the recovery point has no `.index`",
+        "It rereads the segment and truncates it at the damage, in the middle of the log",
+        "It only rebuilds the indexes, and leaves the damage in place",
+        "The batches after the damage can still be read",
         _missing_index,
     ),
     Reason(
         "an open transaction without its first batch",
-        "the first batch of the oldest open transaction is lost or has another offset",
-        "the last stable offset is that of the next existing batch",
-        "the last stable offset is where the transaction began",
-        "there are no records in between, so consumers get the same",
+        "The first batch of the oldest open transaction is lost or has a different offset",
+        "The last stable offset moves to the next existing batch",
+        "The last stable offset stays where the transaction began",
+        "There are no records in between, so consumers see no difference",
         _transaction_lost,
     ),
     Reason(
         "transactions below the log start",
-        "recovery reads a segment that is completely below the log start",
-        "producer state below the log start is dropped between segments, so transactions seem to begin with the "
-        "segment",
-        "producer state is kept from one segment to the next",
-        "these records and transactions are never read again",
+        "Recovery reads a segment that lies entirely below the log start offset",
+        "It drops the producer state between such segments, so transactions appear to begin at the start of a segment",
+        "It keeps the producer state from one segment to the next",
+        "These records and transactions are never read again, so either result is harmless",
         _below_the_start,
     ),
     Reason(
-        "damage in the way of a consumer",
-        "a batch in a segment that recovery does not read has an impossible magic byte, length or offset",
-        "a Fetch from before the damage gets an error or nothing, depending on the damaged field",
-        "an impossible length gives the same CORRUPT_MESSAGE. Other damage is skipped or served unchanged, and "
-        "the consumer's own check detects it",
-        "both serve the undamaged batches unchanged",
+        "damage that a consumer runs into",
+        "A batch has an impossible magic byte, length or offset, in a segment that recovery does not read",
+        "A Fetch that starts before the damage returns an error or no data, depending on the damaged field",
+        "For an impossible length, it returns CORRUPT_MESSAGE, like Kafka. It skips other damage or serves it "
+        "unchanged, and the consumer's own checks detect it",
+        "Both servers serve the undamaged batches unchanged",
         _error_in_between,
     ),
     Reason(
-        "lookups by time with a wrong index",
-        "a time index or its segment is damaged, and recovery does not read it",
-        "ListOffsets by time or by the highest timestamp trusts the last entry of the index, and finds nothing or"
-        " a record that is too late",
-        "the entry must agree with the batches; otherwise the indexes are rebuilt",
-        "the correct response only needs a check of the last batches of the segment",
+        "timestamp lookups with a wrong index",
+        "A time index or its segment is damaged, and recovery does not read it",
+        "ListOffsets trusts the index's last entry. A lookup by timestamp or for the highest timestamp then finds "
+        "nothing, or a record that is too late",
+        "It checks the entry against the batches, and rebuilds the indexes if they disagree",
+        "Getting the right answer only requires checking the segment's last batches",
         _time_not_found,
     ),
     Reason(
-        "lookups by time near the log start",
-        "the first segment with a record of the requested time has it only below the log start",
+        "timestamp lookups near the log start",
+        "In the first segment that matches the requested time, all matching records are below the log start offset",
         "ListOffsets finds nothing, because it searches only that segment",
-        "the next segments are searched too",
-        "a consumer with a start time must not begin at the end of the log because older records were deleted",
+        "It searches the following segments too",
+        "A consumer that seeks to a time must not jump to the end of the log just because older records were deleted",
         _time_below_the_start,
     ),
     Reason(
-        "a segment with offsets of the next one",
-        "a segment that recovery does not read is the file of another segment, and its batches are in the range "
-        "of a later segment",
-        "the batches are served at the place of the file name. Consumers skip the segments in between, and with "
-        "read_committed even pass the last stable offset",
-        "batches in the range of the next segment are skipped, and served from the segment to which they belong",
-        "consumers must not skip existing records",
+        "a segment with a later segment's offsets",
+        "A segment file contains batches from a later segment's offset range, and recovery does not read it",
+        "It serves the batches at the position given by the file name. Consumers skip the segments in between, and "
+        "`read_committed` consumers can even pass the last stable offset",
+        "It skips those batches here, and serves them from the segment to which they belong",
+        "Consumers must not skip existing records",
         _foreign_segment,
     ),
     Reason(
         "an unused corrupt snapshot",
-        "an older `.snapshot` is damaged, and so is the `.txnindex` of the segment before it",
-        "the segment is read again because of its `.txnindex`, which also rewrites the snapshot",
-        "the `.txnindex` is rebuilt. The snapshot stays until it is needed; then it is found to be corrupt and removed",
-        "an older snapshot and the batches after it replace it",
+        "An older `.snapshot` is damaged, and so is the `.txnindex` of the preceding segment",
+        "It rereads the segment because of the `.txnindex`, which also rewrites the snapshot",
+        "It rebuilds the `.txnindex` and leaves the snapshot alone. If the snapshot is ever needed, klamm detects the "
+        "damage and deletes it",
+        "An older snapshot and the batches after it contain the same state",
         _corrupt_snapshot_unread,
     ),
     Reason(
         "empty last segments",
-        "after a crash the last segments are empty and the one before them ends too early, all above the compacted "
-        "part of the log",
-        "the log ends where the last segment begins. No follower can fetch beyond the gap or join the in-sync replicas",
-        "the log ends after its last record",
-        "the records in between are lost in any case, and the partition must be writable",
+        "After a crash, the last segments are empty and the segment before them ends too early. None of them has been "
+        "compacted",
+        "The log ends at the last segment's base offset. No follower can fetch past the gap or join the in-sync "
+        "replicas",
+        "The log ends after its last record",
+        "The records in the gap are lost either way, and the partition must stay writable",
         _lost_end,
     ),
 )
@@ -404,11 +406,13 @@ def explanation(outcome: Outcome, difference: Difference) -> Reason | None:
     return next((reason for reason in REASONS if reason.explains(outcome, difference)), None)
 
 
-_CHECKPOINT = "in Kafka the log directory goes offline, the only one ends the broker; klamm warns and ignores the file"
-_FROM_START = f"{_CHECKPOINT}: recovery reads the logs from their start, which loses nothing"
-_FIRST_SEGMENT = f"{_CHECKPOINT}: logs start with their first segment, as in Kafka if only a number is unreadable"
-_WATERMARK = f"{_CHECKPOINT}: leaders determine their high watermarks again"
-_NOT_NEEDED = "Kafka ends, because it reads the file at every start; klamm needs it only if there is no metadata log"
+_CHECKPOINT = (
+    "Kafka takes the log directory offline, and exits if it is the only one. klamm logs a warning and ignores the file"
+)
+_FROM_START = f"{_CHECKPOINT}. Recovery then reads the logs from the beginning, which loses nothing"
+_FIRST_SEGMENT = f"{_CHECKPOINT}. Each log then starts at its first segment, as in Kafka if only a number is unreadable"
+_WATERMARK = f"{_CHECKPOINT}. Leaders then recompute their high watermarks"
+_NOT_NEEDED = "Kafka exits, because it reads the file at every startup. klamm only needs it if there is no metadata log"
 
 NODE_REASONS: dict[str, str] = {
     "recovery-point-offset-checkpoint, garbage": _FROM_START,
@@ -417,15 +421,16 @@ NODE_REASONS: dict[str, str] = {
     "log-start-offset-checkpoint, wrong count": _FIRST_SEGMENT,
     "replication-offset-checkpoint, garbage": _WATERMARK,
     "replication-offset-checkpoint, wrong count": _WATERMARK,
-    "replication-offset-checkpoint, not a number": "Kafka runs and serves no partition; klamm warns and "
-    "ignores the file: leaders determine their high watermarks again",
+    "replication-offset-checkpoint, not a number": "Kafka runs, but serves no partitions. klamm logs a warning and "
+    "ignores the file, and leaders recompute their high watermarks",
     "bootstrap.checkpoint, emptied": _NOT_NEEDED,
     "bootstrap.checkpoint, garbage": _NOT_NEEDED,
-    "metadata log, emptied": "Kafka starts with new metadata and serves no partition; klamm refuses to start, so that "
-    "the log can be restored",
-    "metadata log, epochs are garbage": "Kafka ends; klamm takes the epochs from the batches, as in any log",
-    "partition.metadata, deleted": "Kafka renames the directory as a stray and serves an empty log instead; klamm "
-    "serves the records, because the metadata has this replica here, and writes the file again",
+    "metadata log, emptied": "Kafka starts with new metadata and serves no partitions. klamm refuses to start, so "
+    "that you can restore the log",
+    "metadata log, epochs are garbage": "Kafka exits. klamm rebuilds the epochs from the batches, as for any other log",
+    "partition.metadata, deleted": "Kafka renames the directory to a stray and serves an empty log instead. klamm "
+    "serves the records and rewrites the file, because the metadata assigns this "
+    "replica to the node",
 }
 """Damages of a node's files that end otherwise with klamm, and why; by the case's name without its state."""
 

@@ -11,7 +11,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "reference" / "settings.md"
 
 
 def test_the_page_is_up_to_date() -> None:
-    assert page() == PAGE.read_text(), "run python -m klamm.server.config.page > docs/reference/settings.md"
+    assert page() == PAGE.read_text(), "run python -m tools.docs"
 
 
 def test_the_page_has_every_setting() -> None:

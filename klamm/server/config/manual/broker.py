@@ -9,27 +9,27 @@ from klamm.server.config.manual.row import at_start, live, no_effect, table
 BROKER_ROWS: Final = table(
     live({
         "compression.gzip.level":
-            "Level of gzip when the broker compresses: 1 is the fastest, 9 the smallest, -1 the library's default.",
-        "compression.lz4.level": "Level of lz4 when the broker compresses.",
+            "Gzip level for broker-side compression: 1 is the fastest, 9 the smallest, and -1 the default.",
+        "compression.lz4.level": "LZ4 level for broker-side compression.",
         "compression.type":
-            "Default compression of topics: a codec, uncompressed, or producer, which keeps batches as they were sent.",
-        "compression.zstd.level": "Level of zstd when the broker compresses.",
+            "Default topic compression: a codec name, uncompressed, or producer to keep the producer's codec.",
+        "compression.zstd.level": "Zstd level for broker-side compression.",
         "cordoned.log.dirs": "Log directories that get no new partitions; * means all.",
         "errors.deadletterqueue.auto.create.topics.enable": "Whether dead-letter topics are created when needed.",
-        "errors.deadletterqueue.topic.name.prefix": "Required beginning of the names of dead-letter topics.",
+        "errors.deadletterqueue.topic.name.prefix": "Required prefix of dead-letter topic names.",
         "group.consumer.assignment.interval.ms": "Minimum time between two assignments of a consumer group.",
         "group.share.assignment.interval.ms": "Minimum time between two assignments of a share group.",
         "group.streams.assignment.interval.ms": "Minimum time between two assignments of a streams group.",
         "listeners":
             "Addresses on which this node listens, as NAME://host:port entries; an empty host means all interfaces.",
-        "log.cleaner.backoff.ms": "Pause of a cleaner when no log needs compaction.",
+        "log.cleaner.backoff.ms": "How long the cleaner sleeps when no log needs compaction.",
         "log.cleaner.dedupe.buffer.size": "Memory for deduplication maps, shared by all cleaner threads.",
         "log.cleaner.delete.retention.ms": "How long the tombstones of compacted topics remain readable.",
         "log.cleaner.io.buffer.load.factor": "Maximum load factor of a deduplication map.",
         "log.cleaner.io.buffer.size": "Memory for the cleaners' read and write buffers, shared by all threads.",
         "log.cleaner.io.max.bytes.per.second": "Maximum bytes per second that all cleaners together read and write.",
-        "log.cleaner.max.compaction.lag.ms": "Maximum time before a record is subject to compaction.",
-        "log.cleaner.min.cleanable.ratio": "Minimum uncompacted share of a log for compaction.",
+        "log.cleaner.max.compaction.lag.ms": "Maximum time before a record becomes eligible for compaction.",
+        "log.cleaner.min.cleanable.ratio": "Minimum uncompacted fraction of a log before it is compacted.",
         "log.cleaner.min.compaction.lag.ms": "Minimum time before a record may be compacted.",
         "log.cleaner.threads": "Number of threads that compact logs.",
         "log.cleanup.policy": "How old segments are cleaned: delete, compact, or both; empty keeps all records.",
@@ -56,8 +56,8 @@ BROKER_ROWS: Final = table(
         "log.segment.bytes": "Maximum size of a segment.",
         "log.segment.delete.delay.ms": "Delay between marking a segment as deleted and deleting its files.",
         "max.connection.creation.rate":
-            "Maximum number of new connections per second; can also be set for one listener, with its prefix.",
-        "max.connections": "Maximum number of open connections; can also be set for one listener, with its prefix.",
+            "Maximum number of new connections per second; add a listener prefix to limit one listener.",
+        "max.connections": "Maximum number of open connections; add a listener prefix to limit one listener.",
         "max.connections.per.ip": "Maximum number of connections from one client address.",
         "max.connections.per.ip.overrides": "Exceptions to max.connections.per.ip, as host:count pairs.",
         "max.decompressed.message.bytes": "Default maximum size of a record after decompression.",
@@ -71,34 +71,35 @@ BROKER_ROWS: Final = table(
     }),
     at_start({
         "add.partitions.to.txn.retry.backoff.max.ms":
-            "Maximum time of retries by the broker. After it, the client must retry.",
+            "How long the broker retries adding a partition to a transaction before the client has to retry.",
         "add.partitions.to.txn.retry.backoff.ms":
-            "Delay before the broker retries to add a partition while the previous transaction is being completed.",
+            "Delay before the broker retries adding a partition while the previous transaction is completing.",
         "advertised.listeners":
             "Addresses for clients and other nodes. The default is listeners; clients of a listener on all interfaces"
             " get the address that they have connected to.",
         "alter.log.dirs.replication.quota.window.num":
-            "Number of samples for the rate of moves between log directories.",
+            "Number of samples used to measure the rate of moves between log directories.",
         "alter.log.dirs.replication.quota.window.size.seconds":
-            "Length of one sample of the rate of moves between log directories.",
+            "Length of each sample used to measure the rate of moves between log directories.",
         "auto.create.topics.enable": "Whether a request for a topic that does not exist creates it.",
         "auto.leader.rebalance.enable": "Whether the controller moves leadership back to preferred leaders.",
         "broker.heartbeat.interval.ms": "Interval of heartbeats from brokers to the controller.",
         "broker.id": "The older name of node.id. If both are set, they must be equal.",
         "broker.rack":
-            "Rack or zone of this broker, for the distribution of replicas and fetches from the nearest one.",
+            "Rack or zone of this broker, used for replica placement and for fetching from the nearest replica.",
         "broker.session.timeout.ms": "Time without a heartbeat after which the controller fences a broker.",
         "connections.max.idle.ms": "Time without traffic after which a connection is closed.",
         "controlled.shutdown.enable": "Whether a broker hands over leadership to other brokers before it stops.",
         "controller.listener.names": "Names of the listeners for controllers. Brokers use the first one.",
         "controller.quorum.auto.join.enable": "Whether a controller joins the voters of the quorum automatically.",
         "controller.quorum.bootstrap.servers":
-            "Addresses of controllers, as host:port, for the first contact with the metadata quorum.",
+            "Controller addresses, as host:port, used to discover the metadata quorum.",
         "controller.quorum.election.backoff.max.ms": "Maximum delay before another election.",
         "controller.quorum.election.timeout.ms":
             "How long a candidate waits for votes before it starts another election.",
         "controller.quorum.fetch.max.bytes": "Maximum size of a fetch response from the metadata log.",
-        "controller.quorum.fetch.snapshot.max.bytes": "Maximum size of a response with a part of a metadata snapshot.",
+        "controller.quorum.fetch.snapshot.max.bytes":
+            "Maximum size of a response that carries a metadata snapshot chunk.",
         "controller.quorum.fetch.timeout.ms":
             "A voter that cannot fetch from the leader for this long becomes a candidate, and a leader without "
             "fetches from a majority resigns.",
@@ -106,8 +107,9 @@ BROKER_ROWS: Final = table(
         "controller.quorum.retry.backoff.ms": "Delay before a failed quorum request is retried.",
         "controller.quorum.voters":
             "A static set of voters, as id@host:port entries; empty if the voters are in the metadata.",
-        "controller.quota.window.num": "Number of samples for the rate of controller mutations.",
-        "controller.quota.window.size.seconds": "Length of one sample of the rate of controller mutations.",
+        "controller.quota.window.num":
+            "Number of samples used to measure the controller mutation rate.",
+        "controller.quota.window.size.seconds": "Length of each sample for the controller mutation rate.",
         "controller.socket.timeout.ms": "Timeout of requests from brokers to the controller.",
         "default.replication.factor": "Default number of replicas of new topics.",
         "delete.topic.enable": "Whether topics can be deleted.",
@@ -118,11 +120,11 @@ BROKER_ROWS: Final = table(
         "group.consumer.max.session.timeout.ms": "Upper limit for the session timeout of a consumer group.",
         "group.consumer.max.size": "Maximum number of members of a consumer group.",
         "group.consumer.migration.policy":
-            "Whether active classic groups can become consumer groups, the reverse, both, or neither.",
+            "Whether a live group can switch from the classic to the consumer protocol, back, both or neither.",
         "group.consumer.min.assignment.interval.ms": "Lower limit for the assignment interval of a consumer group.",
         "group.consumer.min.heartbeat.interval.ms": "Lower limit for the heartbeat interval of a consumer group.",
         "group.consumer.min.session.timeout.ms": "Lower limit for the session timeout of a consumer group.",
-        "group.consumer.regex.refresh.interval.ms": "Interval for matching pattern subscriptions with the topics.",
+        "group.consumer.regex.refresh.interval.ms": "How often pattern subscriptions are re-evaluated.",
         "group.consumer.session.timeout.ms": "A consumer group removes a member after this time without a heartbeat.",
         "group.coordinator.rebalance.protocols": "The rebalance protocols that groups can use.",
         "group.initial.rebalance.delay.ms":
@@ -135,20 +137,20 @@ BROKER_ROWS: Final = table(
         "group.share.initialize.retry.interval.ms":
             "Delay before a failed initialization of a share group's partition is retried.",
         "group.share.max.assignment.interval.ms": "Upper limit for the assignment interval of a share group.",
-        "group.share.max.delivery.count.limit": "Upper limit for the delivery count limit of a share group.",
+        "group.share.max.delivery.count.limit": "Highest delivery count limit that a share group can be given.",
         "group.share.max.heartbeat.interval.ms": "Upper limit for the heartbeat interval of a share group.",
         "group.share.max.partition.max.record.locks":
-            "Upper limit for the record locks of a share group per partition.",
-        "group.share.max.record.lock.duration.ms": "Upper limit for the duration of record locks of a share group.",
+            "Upper limit for a share group's number of record locks per partition.",
+        "group.share.max.record.lock.duration.ms": "Upper limit for a share group's record lock duration.",
         "group.share.max.session.timeout.ms": "Upper limit for the session timeout of a share group.",
         "group.share.max.share.sessions": "Maximum number of share sessions on a broker.",
         "group.share.max.size": "Maximum number of members of a share group.",
         "group.share.min.assignment.interval.ms": "Lower limit for the assignment interval of a share group.",
-        "group.share.min.delivery.count.limit": "Lower limit for the delivery count limit of a share group.",
+        "group.share.min.delivery.count.limit": "Lowest delivery count limit that a share group can be given.",
         "group.share.min.heartbeat.interval.ms": "Lower limit for the heartbeat interval of a share group.",
         "group.share.min.partition.max.record.locks":
-            "Lower limit for the record locks of a share group per partition.",
-        "group.share.min.record.lock.duration.ms": "Lower limit for the duration of record locks of a share group.",
+            "Lower limit for a share group's number of record locks per partition.",
+        "group.share.min.record.lock.duration.ms": "Lower limit for a share group's record lock duration.",
         "group.share.min.session.timeout.ms": "Lower limit for the session timeout of a share group.",
         "group.share.partition.max.record.locks": "Maximum number of locked records of a share group per partition.",
         "group.share.record.lock.duration.ms": "How long a record is locked for a consumer of a share group.",
@@ -165,30 +167,30 @@ BROKER_ROWS: Final = table(
         "group.streams.min.assignment.interval.ms": "Lower limit for the assignment interval of a streams group.",
         "group.streams.min.heartbeat.interval.ms": "Lower limit for the heartbeat interval of a streams group.",
         "group.streams.min.session.timeout.ms": "Lower limit for the session timeout of a streams group.",
-        "group.streams.min.task.offset.interval.ms": "Lower limit for the interval of task offsets of a streams group.",
-        "group.streams.num.standby.replicas": "Standby replicas of each stateful task of a streams group.",
+        "group.streams.min.task.offset.interval.ms": "Lower limit for how often streams members report task offsets.",
+        "group.streams.num.standby.replicas": "Number of standby replicas per stateful task in a streams group.",
         "group.streams.session.timeout.ms": "A streams group removes a member after this time without a heartbeat.",
         "group.streams.task.offset.interval.ms": "How often members of streams groups report task offsets.",
-        "initial.broker.registration.timeout.ms": "Maximum time for the registration of a broker at its start.",
+        "initial.broker.registration.timeout.ms": "Maximum time for a broker to register at startup.",
         "inter.broker.listener.name":
-            "The listener for requests between brokers. The default is that of security.inter.broker.protocol.",
+            "The listener for requests between brokers. By default, security.inter.broker.protocol selects it.",
         "klamm.api.versions":
-            "Limits the API versions for clients to those of a release, such as 2.8, or for one API, such as Fetch=11.",
+            "Limits the API versions offered to clients, by release (2.8) or by API (Fetch=11).",
         "klamm.fetch.max.wait.ms": "Upper limit for the time that a consumer's Fetch or ShareFetch waits for records.",
-        "klamm.lenient": "Whether requests may succeed where Kafka makes a client wait, retry or do without.",
+        "klamm.lenient": "Whether klamm skips some of the delays and retries that Kafka imposes.",
         "leader.imbalance.check.interval.seconds":
             "Interval of checks for partitions that are not led by their preferred leader.",
         "listener.security.protocol.map": "Security protocol of each listener, as NAME:PROTOCOL pairs.",
         "log.cleaner.enable": "Whether log compaction is enabled.",
         "log.dir": "Log directories if log.dirs is not set.",
         "log.dir.failure.timeout.ms":
-            "Maximum time for reporting a failed log directory to the controller. Beyond it, the broker stops.",
+            "Maximum time for reporting a failed log directory to the controller. After that, the broker exits.",
         "log.dirs": "Log directories. New partitions are distributed among them.",
         "log.flush.offset.checkpoint.interval.ms": "Interval for saving the recovery points of logs.",
         "log.flush.scheduler.interval.ms": "Interval of checks for logs that are due for a sync to disk.",
         "log.flush.start.offset.checkpoint.interval.ms": "Interval for saving the start offsets of logs.",
         "log.initial.task.delay.ms":
-            "Delay after the start before retention, flushes and other background tasks of logs.",
+            "Delay after startup before retention, flushes and other log maintenance begin.",
         "log.retention.check.interval.ms": "Interval of checks for segments that are due for deletion.",
         "log.retention.hours": "Retention in hours; log.retention.ms and log.retention.minutes take precedence.",
         "log.retention.minutes":
@@ -197,7 +199,7 @@ BROKER_ROWS: Final = table(
         "log.roll.jitter.hours":
             "Maximum random reduction of the roll time in hours; log.roll.jitter.ms takes precedence.",
         "max.incremental.fetch.session.cache.slots": "Maximum number of cached fetch sessions.",
-        "max.request.partition.size.limit": "Maximum number of partitions in a response of APIs with pagination.",
+        "max.request.partition.size.limit": "Maximum number of partitions per response in paginated APIs.",
         "metadata.log.dir": "Directory of the metadata log. The default is the first log directory.",
         "metadata.log.max.record.bytes.between.snapshots":
             "Size of new metadata records after which a snapshot is written.",
@@ -214,7 +216,7 @@ BROKER_ROWS: Final = table(
         "node.id": "Id of this node, unique among all brokers and controllers of the cluster.",
         "num.partitions": "Default number of partitions of new topics.",
         "num.recovery.threads.per.data.dir":
-            "Threads per log directory for recovery at the start and flushes at shutdown.",
+            "Threads per log directory for recovery at startup and flushes at shutdown.",
         "offset.metadata.max.bytes": "Maximum size of the metadata string of a committed offset.",
         "offsets.commit.timeout.ms": "Maximum time that an offset commit waits for replication.",
         "offsets.load.buffer.size": "Bytes read at a time while the coordinator loads offsets and groups.",
@@ -222,7 +224,7 @@ BROKER_ROWS: Final = table(
         "offsets.retention.minutes":
             "How long offsets are kept after the group has become empty, or has stopped using the topic.",
         "offsets.topic.compression.codec":
-            "Codec of the offsets topic's batches: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
+            "Compression codec for __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
         "offsets.topic.num.partitions": "Partitions of __consumer_offsets; must not change once the topic exists.",
         "offsets.topic.replication.factor":
             "Replicas of __consumer_offsets; the topic is created once there are enough brokers.",
@@ -230,11 +232,11 @@ BROKER_ROWS: Final = table(
         "process.roles": "Roles of this node: broker, controller, or both.",
         "producer.id.expiration.check.interval.ms": "Interval of checks for expired producer ids.",
         "queued.max.request.bytes":
-            "Maximum bytes of queued requests. Beyond it, connections are not read. -1 means 512 MiB.",
-        "quota.window.num": "Number of samples for the rates of client quotas.",
-        "quota.window.size.seconds": "Length of one sample of the rates of client quotas.",
-        "replica.fetch.backoff.ms": "Delay of a follower after a failed fetch.",
-        "replica.fetch.max.bytes": "Maximum bytes per partition in a fetch of a follower.",
+            "Maximum bytes of queued requests. Above it, klamm stops reading from connections. -1 means 512 MiB.",
+        "quota.window.num": "Number of samples used to measure rates for client quotas.",
+        "quota.window.size.seconds": "Length of each sample for client quotas.",
+        "replica.fetch.backoff.ms": "How long a follower waits after a failed fetch.",
+        "replica.fetch.max.bytes": "Maximum bytes per partition in a follower's fetch.",
         "replica.fetch.min.bytes":
             "Minimum size of a response to a follower. With less data, the leader waits up to "
             "replica.fetch.wait.max.ms.",
@@ -244,15 +246,15 @@ BROKER_ROWS: Final = table(
         "replica.lag.time.max.ms":
             "Time after which a follower that has not caught up is removed from the in-sync replicas.",
         "replica.socket.timeout.ms": "Timeout of a follower's requests; at least replica.fetch.wait.max.ms.",
-        "replication.quota.window.num": "Number of samples for the rate of throttled replication.",
-        "replication.quota.window.size.seconds": "Length of one sample of the rate of throttled replication.",
+        "replication.quota.window.num": "Number of samples used to measure the throttled replication rate.",
+        "replication.quota.window.size.seconds": "Length of each sample for the throttled replication rate.",
         "share.coordinator.cold.partition.snapshot.interval.ms":
             "Interval of snapshots for share partitions without traffic.",
         "share.coordinator.load.buffer.size": "Bytes read at a time while the share coordinator loads its state.",
         "share.coordinator.snapshot.update.records.per.snapshot":
             "Number of state changes between two snapshots of a share partition.",
         "share.coordinator.state.topic.compression.codec":
-            "Codec of the state topic's batches: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
+            "Compression codec for __share_group_state: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
         "share.coordinator.state.topic.min.isr": "min.insync.replicas of the share group state topic.",
         "share.coordinator.state.topic.num.partitions":
             "Partitions of __share_group_state; must not change once the topic exists.",
@@ -262,7 +264,7 @@ BROKER_ROWS: Final = table(
             "Replicas of __share_group_state; the topic is created once there are enough brokers.",
         "share.coordinator.state.topic.segment.bytes": "Segment size of __share_group_state.",
         "share.coordinator.write.timeout.ms":
-            "Maximum time that a write of the share coordinator waits for replication.",
+            "Maximum time that a share coordinator write waits for replication.",
         "socket.request.max.bytes": "Maximum size of a request. A larger one closes its connection.",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms":
             "Interval of checks for transactions that have timed out.",
@@ -280,7 +282,7 @@ BROKER_ROWS: Final = table(
         "unclean.leader.election.interval.ms":
             "Interval of checks for partitions without a leader that are due for an unclean election.",
     }),
-    at_start(but="Kafka's own three providers are available", rows={
+    at_start(but="only Kafka's three built-in providers are available", rows={
         "config.providers": "Names of providers for values of the form ${provider:path:key}.",
     }),
     at_start(but="only uniform and range are available", rows={
@@ -294,13 +296,13 @@ BROKER_ROWS: Final = table(
     at_start(but="only sticky is available", rows={
         "group.streams.assignors": "Assignors of streams groups; the first is the default.",
     }),
-    at_start(but="members without the tags get a status, as in Kafka 4.4; standbys are not spread by them", rows={
-        "group.streams.rack.aware.assignment.tags": "Client tags by which standby tasks of streams groups are spread.",
+    at_start(but="as in Kafka 4.4, the tags do not affect placement; members are told if they lack a tag", rows={
+        "group.streams.rack.aware.assignment.tags": "Client tags used to spread the standby tasks of streams groups.",
     }),
     at_start(but="only RackAwareReplicaSelector is available; with another class consumers read from the leader", rows={
         "replica.selector.class": "Class that selects the replica for a consumer. The default is the leader.",
     }),
-    at_start(but="only for transactions: other requests between nodes have timeouts of their own", rows={
+    at_start(but="this applies only to transaction requests; other requests have their own timeouts", rows={
         "request.timeout.ms": "Timeout of requests from this node to others.",
     }),
     at_start(but="the default is 511", rows={
@@ -319,10 +321,10 @@ BROKER_ROWS: Final = table(
         "controller.performance.sample.period.ms":
             "Interval at which the controller logs a summary of its events' performance.",
     }),
-    no_effect("metadata records are written at once", {
+    no_effect("metadata records are written immediately", {
         "controller.quorum.append.linger.ms": "How long the quorum leader collects metadata records before a write.",
     }),
-    no_effect("completed requests are removed from memory at once", {
+    no_effect("completed requests are removed from memory immediately", {
         "delete.records.purgatory.purge.interval.requests":
             "Number of completed DeleteRecords requests in the purgatory before they are purged.",
         "fetch.purgatory.purge.interval.requests":
@@ -332,7 +334,7 @@ BROKER_ROWS: Final = table(
         "share.fetch.purgatory.purge.interval.requests":
             "Number of completed share fetch requests in the purgatory before they are purged.",
     }),
-    no_effect("tiered storage is not available: all records stay in the log directories", {
+    no_effect("tiered storage is not available, so all records stay in the log directories", {
         "follower.fetch.last.tiered.offset.enable":
             "Whether an empty follower of a tiered topic starts from the last offset in remote storage.",
         "log.local.retention.bytes":
@@ -375,14 +377,14 @@ BROKER_ROWS: Final = table(
         "remote.log.storage.manager.impl.prefix": "Prefix of the settings for the remote storage manager.",
         "remote.log.storage.system.enable": "Whether this broker can keep old segments in remote storage.",
     }),
-    no_effect("the group coordinator computes assignments at once", {
+    no_effect("the group coordinator computes assignments synchronously", {
         "group.consumer.assignor.offload.enable":
             "Whether assignments of consumer groups are computed in the background.",
         "group.share.assignor.offload.enable": "Whether assignments of share groups are computed in the background.",
         "group.streams.assignor.offload.enable":
             "Whether assignments of streams groups are computed in the background.",
     }),
-    no_effect("the group coordinator writes at once, on the broker's event loop", {
+    no_effect("the group coordinator writes immediately, on the broker's event loop", {
         "group.coordinator.append.linger.ms":
             "How long the group coordinator collects records before a write; 0 disables this, -1 adapts to the load.",
         "group.coordinator.background.threads":
@@ -390,7 +392,7 @@ BROKER_ROWS: Final = table(
         "group.coordinator.cached.buffer.max.bytes": "Largest write buffer that the group coordinator keeps for reuse.",
         "group.coordinator.threads": "Number of threads of the group coordinator.",
     }),
-    no_effect("it names a Java class", {
+    no_effect("klamm cannot load Java classes", {
         "group.share.dlq.manager.class.name": "Class that writes to dead-letter topics.",
         "group.streams.topology.description.plugin.class": "Class that stores descriptions of topologies.",
     }),
@@ -402,7 +404,7 @@ BROKER_ROWS: Final = table(
         "group.streams.num.warmup.replicas":
             "Maximum number of tasks of a streams group that warm up at the same time.",
     }),
-    no_effect("segments are deleted after a minute, snapshots at once", {
+    no_effect("segments are deleted after a minute, and snapshots immediately", {
         "internal.metadata.delete.delay.millis":
             "Delay between marking a metadata segment or snapshot as deleted and deleting its file.",
     }),
@@ -429,23 +431,23 @@ BROKER_ROWS: Final = table(
     no_effect("queued.max.request.bytes limits the memory of requests instead of their number", {
         "queued.max.requests": "Maximum number of queued requests. Beyond it, connections are not read.",
     }),
-    no_effect("the operating system adjusts the buffers of sockets", {
+    no_effect("the operating system sizes socket buffers automatically", {
         "replica.socket.receive.buffer.bytes": "Receive buffer of connections for replication.",
         "socket.receive.buffer.bytes":
             "Receive buffer (SO_RCVBUF) of server sockets; -1 means the operating system's default.",
         "socket.send.buffer.bytes":
             "Send buffer (SO_SNDBUF) of server sockets; -1 means the operating system's default.",
     }),
-    no_effect("the duration of a start is not limited", {
-        "server.max.startup.time.ms": "Maximum duration of a start. Beyond it, the node stops.",
+    no_effect("startup has no time limit", {
+        "server.max.startup.time.ms": "Maximum startup time. After that, the node exits.",
     }),
-    no_effect("the share coordinator writes at once, on the broker's event loop", {
+    no_effect("the share coordinator writes immediately, on the broker's event loop", {
         "share.coordinator.append.linger.ms":
             "How long the share coordinator collects records before a write; 0 disables this, -1 adapts to the load.",
         "share.coordinator.cached.buffer.max.bytes": "Largest write buffer that the share coordinator keeps for reuse.",
         "share.coordinator.threads": "Number of threads of the share coordinator.",
     }),
-    no_effect("attempts to connect have the timeout of requests on that connection", {
+    no_effect("connection attempts use the connection's request timeout", {
         "socket.connection.setup.timeout.max.ms":
             "Upper limit for the connection timeout, which grows with each consecutive failure.",
         "socket.connection.setup.timeout.ms": "Timeout of the first attempt to connect.",
@@ -453,7 +455,7 @@ BROKER_ROWS: Final = table(
     no_effect("client metrics are not collected", {
         "telemetry.max.bytes": "Maximum size of a telemetry push of a client, after compression.",
     }),
-    no_effect("the versions of InitProducerId that Kafka has released have no two-phase commit", {
+    no_effect("no released version of InitProducerId supports two-phase commit", {
         "transaction.two.phase.commit.enable":
             "Whether an external coordinator can decide on the outcome of transactions (two-phase commit).",
     }),

@@ -10,11 +10,11 @@ TOPIC_ROWS: Final = table(
     live({
         "cleanup.policy": "How old segments are cleaned: delete, compact, or both; empty keeps all records.",
         "compression.gzip.level":
-            "Level of gzip when compression.type is gzip: 1 is the fastest, 9 the smallest, -1 the library's default.",
-        "compression.lz4.level": "Level of lz4 when compression.type is lz4.",
+            "Gzip level if compression.type is gzip: 1 is the fastest, 9 the smallest, -1 the library's default.",
+        "compression.lz4.level": "LZ4 level if compression.type is lz4.",
         "compression.type":
             "How the broker stores batches: with one codec, uncompressed, or as the producer sent them.",
-        "compression.zstd.level": "Level of zstd when compression.type is zstd.",
+        "compression.zstd.level": "Zstd level if compression.type is zstd.",
         "delete.retention.ms": "How long the tombstones of a compacted topic remain readable.",
         "errors.deadletterqueue.group.enable": "Whether share groups can use this topic as their dead-letter topic.",
         "file.delete.delay.ms": "Delay between marking a segment as deleted and deleting its files.",
@@ -27,7 +27,7 @@ TOPIC_ROWS: Final = table(
         "internal.segment.bytes": "Segment size without the lower limit of segment.bytes; for tests.",
         "leader.replication.throttled.replicas":
             "Replicas throttled on the sending side, as partition:broker pairs, or * for all.",
-        "max.compaction.lag.ms": "Maximum time before a record is subject to compaction.",
+        "max.compaction.lag.ms": "Maximum time before a record becomes eligible for compaction.",
         "max.decompressed.message.bytes": "Maximum size of a record after decompression.",
         "max.message.bytes": "Maximum size of a record batch, after compression.",
         "message.timestamp.after.max.ms":
@@ -35,7 +35,7 @@ TOPIC_ROWS: Final = table(
         "message.timestamp.before.max.ms":
             "Maximum time that a record's timestamp can be behind the broker's clock, with CreateTime.",
         "message.timestamp.type": "Whether timestamps are the producer's (CreateTime) or the broker's (LogAppendTime).",
-        "min.cleanable.dirty.ratio": "Minimum uncompacted share of the log for compaction.",
+        "min.cleanable.dirty.ratio": "Minimum uncompacted fraction of the log before it is compacted.",
         "min.compaction.lag.ms": "Minimum time before a record may be compacted.",
         "min.insync.replicas": "Minimum number of in-sync replicas for writes with acks=all.",
         "preallocate": "Whether the files of new segments are preallocated.",
@@ -48,7 +48,7 @@ TOPIC_ROWS: Final = table(
         "unclean.leader.election.enable":
             "Whether a replica that is not in sync can become the leader if there is no other. Records can be lost.",
     }),
-    no_effect("tiered storage is not available: all records stay in the log directories", {
+    no_effect("tiered storage is not available, so all records stay in the log directories", {
         "local.retention.bytes":
             "Bytes of a tiered partition kept on local disk; -2 means the value of retention.bytes.",
         "local.retention.ms": "How long segments of a tiered partition are kept on local disk; -2 means retention.ms.",
@@ -66,13 +66,13 @@ GROUP_ROWS: Final = table(
         "consumer.assignment.interval.ms": "Minimum time between two assignments of this consumer group.",
         "consumer.heartbeat.interval.ms": "Heartbeat interval for members of this consumer group.",
         "consumer.session.timeout.ms": "This consumer group removes a member after this time without a heartbeat.",
-        "errors.deadletterqueue.copy.record.enable": "Whether the dead-letter topic gets whole records.",
+        "errors.deadletterqueue.copy.record.enable":
+            "Whether the failed record's key and value are copied to the dead-letter topic.",
         "errors.deadletterqueue.topic.name":
             "Topic for records that this share group could not process; empty for none.",
         "share.assignment.interval.ms": "Minimum time between two assignments of this share group.",
         "share.auto.offset.reset":
-            "The first offset of a share group on a partition: latest, earliest, or by_duration: with an ISO 8601 "
-            "duration.",
+            "Where a share group starts on a new partition: latest, earliest, or a duration such as by_duration:PT1H.",
         "share.delivery.count.limit": "Maximum number of deliveries of a record before it is archived.",
         "share.heartbeat.interval.ms": "Heartbeat interval for members of this share group.",
         "share.isolation.level": "Whether this share group also gets records of open and aborted transactions.",
@@ -85,12 +85,12 @@ GROUP_ROWS: Final = table(
         "streams.heartbeat.interval.ms": "Heartbeat interval for members of this streams group.",
         "streams.initial.rebalance.delay.ms":
             "How long the first rebalance of this streams group waits for more members.",
-        "streams.num.standby.replicas": "Standby replicas of each stateful task of this streams group.",
-        "streams.rack.aware.assignment.tags": "Client tags by which standby tasks of this streams group are spread.",
+        "streams.num.standby.replicas": "Number of standby replicas per stateful task in this streams group.",
+        "streams.rack.aware.assignment.tags": "Client tags used to spread this streams group's standby tasks.",
         "streams.session.timeout.ms": "This streams group removes a member after this time without a heartbeat.",
         "streams.task.offset.interval.ms": "How often members of this streams group report task offsets.",
     }),
-    no_effect("the group coordinator computes assignments at once", {
+    no_effect("the group coordinator computes assignments synchronously", {
         "consumer.assignor.offload.enable":
             "Whether assignments of this consumer group are computed in the background.",
         "share.assignor.offload.enable": "Whether assignments of this share group are computed in the background.",
@@ -128,10 +128,10 @@ CLIENT_QUOTA_ROWS: Final = table(
         "controller_mutation_rate": "Maximum number of partitions created or deleted per second.",
         "producer_byte_rate": "Maximum bytes per second that producers send to a broker.",
         "request_percentage":
-            "Maximum share of the time for requests, in percent. In klamm, 100 is all the time of the event loop.",
+            "Maximum percentage of request-handling time. In klamm, 100 means the whole event loop.",
     }),
     no_effect(
-        "as in Kafka, credentials are set with AlterUserScramCredentials: `kafka-configs --alter --add-config` does it",
+        "credentials are set with AlterUserScramCredentials, as in Kafka; `kafka-configs --alter` uses that API",
         {
         "SCRAM-SHA-256": "Credential of the user for SCRAM-SHA-256.",
         "SCRAM-SHA-512": "Credential of the user for SCRAM-SHA-512.",

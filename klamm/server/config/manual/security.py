@@ -18,9 +18,9 @@ SECURITY_ROWS: Final = table(
             "Password of the trust store; without it the integrity of the store is not verified.",
         "ssl.truststore.type": "Format of the trust store: JKS, PKCS12 or PEM.",
     }),
-    live(but="a file that is replaced is read again", rows={
-        "ssl.keystore.location": "File of the key store.",
-        "ssl.truststore.location": "File of the trust store.",
+    live(but="the file is reloaded when it is replaced", rows={
+        "ssl.keystore.location": "Path of the key store.",
+        "ssl.truststore.location": "Path of the trust store.",
     }),
     at_start({
         "connection.failed.authentication.delay.ms":
@@ -28,8 +28,8 @@ SECURITY_ROWS: Final = table(
         "connections.max.reauth.ms":
             "Maximum duration of a SASL session before the client must authenticate again; 0 means no limit.",
         "delegation.token.expiry.check.interval.ms": "Interval of checks for expired delegation tokens.",
-        "delegation.token.expiry.time.ms": "Validity of a delegation token that is not renewed.",
-        "delegation.token.max.lifetime.ms": "Maximum validity of a delegation token, with renewals.",
+        "delegation.token.expiry.time.ms": "How long a delegation token is valid unless it is renewed.",
+        "delegation.token.max.lifetime.ms": "Maximum lifetime of a delegation token, including renewals.",
         "delegation.token.secret.key":
             "Secret for creating and verifying delegation tokens; must be the same on all nodes.",
         "sasl.enabled.mechanisms": "Enabled SASL mechanisms.",
@@ -39,7 +39,7 @@ SECURITY_ROWS: Final = table(
         "sasl.oauthbearer.allow.unverified.issuer": "Whether tokens are accepted without an expected issuer.",
         "sasl.oauthbearer.client.credentials.client.id": "Client id for the OAuth client credentials grant.",
         "sasl.oauthbearer.client.credentials.client.secret": "Client secret for the OAuth client credentials grant.",
-        "sasl.oauthbearer.clock.skew.seconds": "Tolerated clock difference for the times of a token, in seconds.",
+        "sasl.oauthbearer.clock.skew.seconds": "Clock skew allowed when checking a token's timestamps, in seconds.",
         "sasl.oauthbearer.expected.audience": "Accepted audiences; a token must have at least one of them.",
         "sasl.oauthbearer.expected.issuer": "Required issuer of tokens.",
         "sasl.oauthbearer.jwks.endpoint.refresh.ms": "Interval for fetching the keys that verify tokens.",
@@ -69,10 +69,10 @@ SECURITY_ROWS: Final = table(
         rows={
         "authorizer.class.name": "Class that authorizes requests; without one, every request is allowed.",
     }),
-    at_start(but="as in Kafka, it needs the prefix listener.name.<listener>.<mechanism>.", rows={
+    at_start(but="as in Kafka, it needs a listener.name.LISTENER.MECHANISM prefix", rows={
         "sasl.jaas.config": "JAAS entry with the credentials of a listener's SASL mechanism.",
     }),
-    at_start(but="only Kafka's own classes for OAUTHBEARER are available, without assertions", rows={
+    at_start(but="only Kafka's own classes for OAUTHBEARER are available, and JWT assertions are not supported", rows={
         "sasl.login.callback.handler.class": "Class that handles the callbacks of a SASL login.",
         "sasl.oauthbearer.jwt.retriever.class": "Class that retrieves tokens for outgoing connections.",
     }),
@@ -85,7 +85,7 @@ SECURITY_ROWS: Final = table(
             "Class that verifies the credentials of SASL clients, for each listener and mechanism.",
     }),
     at_start(but="as in Kafka, it only limits outgoing connections, and only if ssl.enabled.protocols is empty", rows={
-        "ssl.protocol": "TLS version of new contexts.",
+        "ssl.protocol": "TLS version used to create TLS contexts.",
     }),
     refused("Java classes are not available", {
         "alter.config.policy.class.name": "Class that allows or rejects changes of settings.",
@@ -95,11 +95,11 @@ SECURITY_ROWS: Final = table(
         "ssl.engine.factory.class": "Class that creates TLS engines.",
         "ssl.trustmanager.algorithm": "Algorithm of the trust manager.",
     }),
-    no_effect("no listener has to wait for the access rules", {
+    no_effect("no listener has to wait for the ACLs to load", {
         "early.start.listeners":
             "Listeners that open before the authorizer is ready. By default the controller listeners.",
     }),
-    no_effect("nodes authenticate to each other with PLAIN, SCRAM, or a token from a file or for client credentials", {
+    no_effect("nodes log in to each other only with PLAIN, SCRAM, a token file or OAuth client credentials", {
         "sasl.client.callback.handler.class": "Class that supplies the credentials of SASL clients of this node.",
         "sasl.kerberos.kinit.cmd": "Path of the kinit command.",
         "sasl.kerberos.min.time.before.relogin":
@@ -122,7 +122,7 @@ SECURITY_ROWS: Final = table(
         "sasl.oauthbearer.assertion.private.key.passphrase": "Passphrase of the key that signs the assertion.",
         "sasl.oauthbearer.assertion.template.file": "File with a template for the headers and claims of the assertion.",
     }),
-    no_effect("the issuer is asked when a connection needs a token or a key, with a timeout of 10 seconds", {
+    no_effect("klamm fetches tokens and keys from the issuer on demand, with a timeout of 10 seconds", {
         "sasl.login.connect.timeout.ms": "Timeout for connecting to the OAuth provider.",
         "sasl.login.read.timeout.ms": "Timeout for reading from the OAuth provider.",
         "sasl.login.refresh.buffer.seconds":
@@ -138,7 +138,7 @@ SECURITY_ROWS: Final = table(
     no_effect("Java classes are not available", {
         "security.providers": "Classes that supply security algorithms.",
     }),
-    no_effect("TLS is that of OpenSSL", {
+    no_effect("klamm uses OpenSSL for TLS", {
         "ssl.keymanager.algorithm": "Algorithm of the key manager.",
         "ssl.provider": "Security provider of TLS connections.",
         "ssl.secure.random.implementation": "Random number generator of TLS connections.",

@@ -1,0 +1,1 @@
+"""Tools for maintaining klamm. They are not part of the wheel."""

@@ -1,0 +1,30 @@
+"""The list of the manual's generated files. `tests/test_docs.py` checks that the committed ones are current."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+from compat.bench import page as benchmarks
+from compat.kit import pages as compatibility
+from compat.storage.damage import page as recovery
+from klamm.server.config import page as settings
+from tools.docs import cluster_options, commands, python_api
+
+ROOT: Final = Path(__file__).resolve().parents[2]
+REFERENCE: Final = ROOT / "docs" / "reference"
+
+
+def generated() -> dict[Path, str]:
+    """Return the current text of every generated file, by path. Nothing is measured: results are read from files."""
+    measurements = json.loads((benchmarks.DOCS / "benchmarks.json").read_text(encoding="utf-8"))
+    return {
+        REFERENCE / "python-api.md": python_api.page(),
+        REFERENCE / "commands.md": commands.page(),
+        REFERENCE / "cluster-options.md": cluster_options.page(),
+        REFERENCE / "settings.md": settings.page(),
+        recovery.PAGE: recovery.page(),
+        **compatibility.generated(),
+        **{benchmarks.DOCS / name: text for name, text in benchmarks.files(measurements).items()},
+    }
