@@ -137,7 +137,7 @@ def _subjects(stack: ExitStack, name: str) -> Iterator[tuple[str, Callable[[str,
     client = stack.enter_context(next(each for each in LIBRARIES if each.folder == name).opened())
     yield "", produce, client
     kinds = {"classic": step_members.consumers(client, "eager")}
-    if name == "kafka_python":  # it can lose its assignment if a poll ends during the join: see its FINDINGS.md
+    if name == "kafka_python":  # it can lose its assignment if a poll ends during the join: see its README.md
         kinds["classic"] = step_members.consumers(client, "eager", poll_ms=200)
     if name in ("java", "confluent_kafka"):
         kinds["consumer"] = step_members.consumers(client, "consumer")

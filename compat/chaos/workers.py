@@ -213,7 +213,7 @@ class KafkaPythonGroup(_Group):
         )
 
     def poll(self) -> None:
-        # A join that ends when the time of poll() is up can be lost: compat/clients/kafka_python/FINDINGS.md.
+        # A join that ends when the time of poll() is up can be lost: compat/clients/kafka_python/README.md.
         timeout_ms = 100 if self._consumer.assignment() else 5_000
         for tp, records in self._consumer.poll(timeout_ms=timeout_ms, max_records=2_000).items():
             self.positions[tp.partition] = records[-1].offset + 1

@@ -118,7 +118,7 @@ def _properties(path: Path, settings: Mapping[str, str]) -> str:
 
 
 def line(number: int) -> str:
-    """Numbered lines for the source; ASCII, see FINDINGS.md."""
+    """Numbered lines for the source; ASCII, see README.md."""
     return f"line {number}"
 
 

@@ -87,7 +87,7 @@ def test_offsets_and_deleted_records(target: scenario.Broker, client: DrivenClie
 
     assert admin.call("admin.delete", records={name: {"0": 4}}) == {"0": 4}
     left = admin.call("admin.offsets", topic=name, timestamp_ms=first_ms)
-    # Kafka still gives offset 3, which is deleted, for the largest timestamp (FINDINGS.md).
+    # Kafka still gives offset 3, which is deleted, for the largest timestamp (README.md).
     assert left == {"start": {"0": 4}, "end": {"0": 6}, "max_timestamp": {"0": 3}, "timestamp": {"0": 4}}
     with pytest.raises(ProgramError, match="OFFSET_OUT_OF_RANGE"):
         admin.call("admin.delete", records={name: {"0": 7}})

@@ -69,7 +69,7 @@ class _Consumer:
         self._consumer.seek_to_beginning(*partitions)
 
     def subscribe(self, topic: str) -> None:
-        self._consumer.partitions_for_topic(topic)  # else it may never get a partition: FINDINGS.md
+        self._consumer.partitions_for_topic(topic)  # else it may never get a partition: README.md
         self._consumer.subscribe([topic])
 
     def poll(self, timeout_ms: int) -> list[Fetched]:
