@@ -1,4 +1,4 @@
-"""Tests of this folder that are coroutines run on asyncio's loop and on uvloop: the server must work on both."""
+"""Runs this folder's async tests on both asyncio's loop and uvloop, because the server must work on both."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The requests that consumers send all day. Each scenario repeats one under a `meter`, and checks its response."""
+"""The requests on consumers' hot path. Each scenario repeats one under a `meter` and checks its response."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _numbers = count()
 
 
 class Scenarios:
-    """Each has a topic and a group of its own. The first rounds fill the caches."""
+    """The scenarios. Each uses its own topic and group, and the first rounds warm the caches."""
 
     def __init__(self, served: ServedNode, meter: AbstractContextManager[None], rounds: int = 3) -> None:
         self._served, self._meter, self._rounds = served, meter, range(rounds)
@@ -63,7 +63,7 @@ class Scenarios:
         return FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=50 << 20, topics=topics, **session)
 
     async def fetch(self, version: int, partitions: int = 1, isolation_level: int = 0) -> None:
-        """Without a session; each partition has a new batch."""
+        """Fetch without a session, with a new batch in each partition."""
         await self._create(partitions)
         peer = Peer(self._served)
         for offset in self._rounds:
@@ -73,7 +73,7 @@ class Scenarios:
             assert _with_records(await self._counted(peer, request, version)) == partitions
 
     async def session_fetch(self, version: int, partitions: int = 1) -> None:
-        """The first partition has a new batch, and the others are idle."""
+        """Fetch in a session, with a new batch in the first partition and the others idle."""
         await self._create(partitions)
         peer = Peer(self._served)
         session_id = (await peer.ask(self._fetch(partitions, 0, session_epoch=0), version)).session_id
@@ -83,7 +83,7 @@ class Scenarios:
             assert _with_records(await self._counted(peer, request, version)) == 1
 
     async def long_poll(self, version: int, partitions: int = 1, has_session: bool = False) -> None:
-        """A fetch that waits, and the Produce to the first partition that wakes it."""
+        """Send a fetch that waits, then wake it by producing to the first partition."""
         await self._create(partitions)
         peer = Peer(self._served)
         session_id = has_session and (await peer.ask(self._fetch(partitions, 0, session_epoch=0), version)).session_id
@@ -134,7 +134,7 @@ class Scenarios:
         )
 
     async def _member(self, peer: Peer) -> Any:
-        """The only member of a stable group; returns the response to its JoinGroup."""
+        """Create a stable group with one member, and return its JoinGroup response."""
         await self._coordinator()
         joined = await peer.ask(self._join("", 0), 3)
         assert (await peer.ask(self._sync(joined), 3)).error_code == errors.NONE
@@ -165,7 +165,10 @@ class Scenarios:
             assert [row.error_code for row in response.topics[0].partitions] == [errors.NONE] * partitions
 
     async def rebalance(self, join_version: int, sync_version: int, members: int) -> None:
-        """All members change their subscription. A round is two counts: all JoinGroups, then all SyncGroups."""
+        """Let all members change their subscription.
+
+        Each round is metered twice: all JoinGroups, then all SyncGroups.
+        """
         peers = [Peer(self._served) for _ in range(members)]
         ids = [(await self._member(peers[0])).member_id]
         ids += [(await peer.ask(self._join("", 0), 4)).member_id for peer in peers[1:]]
@@ -175,7 +178,7 @@ class Scenarios:
             assert [each.assignment for each in synced] == [bytes(40)] * members
 
     async def _all(self, peers: list[Peer], requests: list[Any], version: int) -> list[Any]:
-        """The first peer sends last."""
+        """Send each peer's request, the first peer's last."""
         frames = [(peer, peer.frame(request, version)) for peer, request in zip(peers, requests, strict=True)]
         with self._meter:
             for peer, frame in reversed(frames):
@@ -187,7 +190,7 @@ class Scenarios:
     # Consumer groups
 
     async def consumer_heartbeat(self, version: int, partitions: int = 1) -> None:
-        """That of a member without news. It comes early, so it is not held."""
+        """Send a heartbeat that changes nothing. It comes early, so it is not held."""
         await self._create(partitions)
         await self._coordinator()
         peer = Peer(self._served)
@@ -207,5 +210,5 @@ class Scenarios:
 
 
 def _with_records(response: Any) -> int:
-    """The number of partitions with records in the response to a fetch."""
+    """Return the number of partitions that have records in a Fetch response."""
     return sum(bool(row.records) for topic in response.responses for row in topic.partitions)

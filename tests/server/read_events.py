@@ -1,4 +1,4 @@
-"""Clients of a node in this process without sockets: a request is one read event of a real `Connection`."""
+"""Socketless clients of an in-process node. Each request is one read event of a real `Connection`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ids = count(1_000_000)
 
 
 class Peer(asyncio.Transport):
-    """A client, and the transport of its connection. `frame` and `response` run codecs: call them outside a count."""
+    """A client that is also its connection's transport. Call `frame` and `response` unmetered, as they run codecs."""
 
     def __init__(self, served: ServedNode) -> None:
         super().__init__({"peername": ("127.0.0.1", 1)})
@@ -32,14 +32,14 @@ class Peer(asyncio.Transport):
         self._has_received = asyncio.Event()
 
     def frame(self, request: Message, version: int) -> bytes:
-        """The bytes of the next request."""
+        """Encode the next request."""
         self._api, self._version = APIS[request.__schema__.key], version
         tags = b"\0" if request.__schema__.is_flexible(version) else b""
         data = struct.pack(">hhih", self._api.key, version, 7, 4) + b"test" + tags + request.encode(version)
         return struct.pack(">i", len(data)) + data
 
     def send(self, frame: bytes) -> None:
-        """One read event, or more if the frame does not fit the buffer."""
+        """Deliver a frame in one read event, or in several if it does not fit the buffer."""
         while frame:
             buffer = self._connection.get_buffer(-1)
             size = min(len(buffer), len(frame))
@@ -82,7 +82,7 @@ class Peer(asyncio.Transport):
 
 @asynccontextmanager
 async def plain_node(data_dir: Path | None, **settings: str) -> AsyncIterator[ServedNode]:
-    """A node without HTTP services, which watch requests. It is in memory without `data_dir`."""
+    """Run a node without HTTP services, which would observe requests. Without `data_dir`, it runs in memory."""
     spec = ClusterSpec(data_dir=data_dir and str(data_dir), settings=settings)
     async with started_node(spec) as started:
         with closing(ServedNode(started.node, {})) as served:

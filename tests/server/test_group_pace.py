@@ -1,4 +1,4 @@
-"""With `klamm.lenient`, members of consumer, share and streams groups learn of a change at once, and rest cheaply."""
+"""With `klamm.lenient`, consumer, share and streams group members see changes at once, and are cheap while idle."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ every_kind = pytest.mark.parametrize("kind", KINDS)
 
 
 class Member:
-    """Counts the interval from its last request, as librdkafka does; Java also from a change of the interval."""
+    """Times heartbeats from its last request, as librdkafka does.
+
+    Java also restarts the timer on an interval change.
+    """
 
     def __init__(self, world: World, kind: str, name: str, *, is_java: bool = False, **fields: Any) -> None:
         self.world, self.kind, self.name, self.is_java = world, kind, name, is_java

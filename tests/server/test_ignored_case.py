@@ -1,4 +1,4 @@
-"""A file system that ignores the case of names, as those of macOS and Windows do: no directory has two partitions."""
+"""On a case-insensitive file system, as on macOS and Windows, two partitions never share a directory."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.server.test_lost_data import files
 
 
 class CaselessDisk:
-    """Names keep their case, and look-ups ignore it."""
+    """A disk that preserves the case of names but ignores it in lookups."""
 
     is_memory = True
 

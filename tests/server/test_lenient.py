@@ -17,7 +17,7 @@ from tests.server.config.quiet_world import run
 
 
 def both(story):
-    """The results without and with the setting."""
+    """Return the results without and with `klamm.lenient`."""
     return [run(story, {"offsets.topic.replication.factor": "1", "klamm.lenient": text}) for text in ("false", "true")]
 
 
@@ -80,7 +80,7 @@ def test_a_time_whose_records_are_deleted():
 
 
 def with_quota(*sizes):
-    """A story: the offsets that a consumer of 1000 bytes a second gets in a minute."""
+    """Return a story that collects the offsets that a consumer limited to 1000 bytes a second gets in a minute."""
 
     async def story(world):
         await world.create_topic("t")

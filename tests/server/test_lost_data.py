@@ -1,4 +1,4 @@
-"""Something is missing or different at a start: the node keeps everything, or refuses before it changes a file."""
+"""When data is missing or changed at startup, the node keeps everything or refuses to start before changing a file."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def files(disk: MemoryDisk, directory: str = "") -> Iterator[tuple[str, bytes | 
 
 
 async def filled(*, is_clean: bool = True, **settings: str) -> Any:
-    """The disk of a node that has run twice, with a record each in /first/t-0 and /second/t-1."""
+    """Return the disk of a node that has run twice, with one record each in /first/t-0 and /second/t-1."""
     disk: Any = MemoryDisk()
     node = await start(disk, **settings)
     await node.stop()
@@ -172,7 +172,7 @@ async def test_an_older_metadata_log_sets_nothing_aside() -> None:
     for path, data in older:
         disk.write_atomic(path, data)
     await refused(disk, r"t-0, t-1: unknown to the metadata, because .* ends at offset \d+ instead of")
-    # The user goes on, and finds the newer log later.
+    # The user accepts the loss, and finds the newer log later.
     disk.write_atomic(ACCEPT, b"")
     await (await start(disk)).stop()
     assert not disk.exists("/first/t-0")

@@ -41,7 +41,7 @@ def other(world: World) -> Any:
 
 
 def waits_ms(*requests: Any, pause_ms: float = 100, **settings: str) -> list[int]:
-    """When the responses to requests of one connection arrive, to 100 ms."""
+    """Return when the responses to one connection's requests arrive, rounded to 100 ms."""
 
     async def story(world: World) -> list[int]:
         await world.create_topic("t")

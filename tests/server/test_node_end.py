@@ -32,7 +32,7 @@ PARTITIONS = 200
 
 
 def produce() -> bytes:
-    """A frame with a batch for each partition: long enough to be served in steps."""
+    """Return a Produce frame with a batch for each partition, large enough to be served in steps."""
     batch = build_batch([Record(0, 0, b"", bytes(500))])
     row = ProduceRequest.TopicProduceData
     rows = [row.PartitionProduceData(index=i, records=memoryview(batch)) for i in range(PARTITIONS)]
@@ -73,7 +73,7 @@ async def test_a_long_request_writes_nothing_after_the_node_has_stopped(
 
 
 class Clock(SystemClock):
-    """Has a list of pending calls."""
+    """A clock that keeps a list of its pending calls."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(loop)

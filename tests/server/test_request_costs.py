@@ -1,6 +1,7 @@
-"""The bytecodes of hot requests, as whole read events. They do not depend on the machine, but on Python's version.
+"""Bytecode counts of hot requests, measured over whole read events. They depend only on the Python version.
 
-A bound is a little above the count. Lower it with a gain; raise it only for work that every such request needs.
+Each bound is a little above the actual count. Lower it after an optimization. Raise it only for work that every such
+request needs.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ BOUNDS = {
     ("commit", 9, 12): (10000, 10600),
     ("rebalance", 9, 5, 10): (45700, 46300),
 }
-"""The scenario, its versions, and the number of partitions or members -> with native code and without."""
+"""Bounds with and without native code, by (scenario, versions, number of partitions or members)."""
 GROWING = [("fetch", 17), ("session_fetch", 17), ("long_poll", 16), ("commit", 9), ("rebalance", 9, 5)]
 
 
 async def costs(data_dir: Path | None, rounds: int, scenarios: Any) -> dict[Any, int]:
-    """The count of the cheapest round of each. A run without a count comes first: it imports and compiles."""
+    """Return each scenario's count for its cheapest round. An unmetered run comes first, to import and compile."""
     counts = {}
     async with plain_node(data_dir, **{"offsets.topic.num.partitions": "1"}) as served:
         for name, *arguments in scenarios:

@@ -1,4 +1,4 @@
-"""A start that waits for other nodes logs the reason."""
+"""A startup that waits for other nodes logs the reason."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ Row = RegisterBrokerRecord
 
 
 def cluster(**fenced: bool) -> ClusterImage:
-    """Brokers b1, b2, ... with the listener CLIENTS; whether each is fenced."""
+    """Return a cluster of brokers b1, b2, ... with the listener CLIENTS. Each argument says whether one is fenced."""
     delta = MetadataDelta(EMPTY)
     for name, is_fenced in fenced.items():
         end_point = Row.BrokerEndpoint(name="CLIENTS", host=name, port=9092, security_protocol=0)

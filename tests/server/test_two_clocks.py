@@ -1,4 +1,4 @@
-"""Kafka's time can stand still or jump while a cluster keeps running in real time, which here is the simulation's."""
+"""Kafka time can stand still or jump while a cluster keeps running in real time, which here is simulated."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def accepted(world, request, version, node_id):
 
 
 async def join_group(world):
-    """Returns a function that returns the number of members."""
+    """Join a group, and return a function that reports its number of members."""
     node_id = await coordinator(world, "g", 0)
     join = ConsumerGroupHeartbeatRequest(
         group_id="g",
@@ -52,7 +52,7 @@ async def join_group(world):
 
 
 async def begin_transaction(world):
-    """Returns a function that returns its state."""
+    """Begin a transaction, and return a function that reports its state."""
     node_id = await coordinator(world, "x", 1)
     init = InitProducerIdRequest(transactional_id="x", transaction_timeout_ms=5000)
     producer = await accepted(world, init, 4, node_id)

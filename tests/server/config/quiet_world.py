@@ -1,6 +1,6 @@
-"""Real nodes on virtual time without faults, to test settings over minutes and hours.
+"""Runs real nodes on virtual time without faults, to test settings that act over minutes and hours.
 
-The machines, the network and the disks are those of `tests/sim`, without faults, skewed clocks and slow links.
+It uses the simulated machines, network and disks of `tests/sim`, but without faults, clock skew or slow links.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ QUIET = {"metadata.max.idle.interval.ms": "0", "auto.create.topics.enable": "tru
 
 
 class World:
-    """The nodes of a layout, and a client. Times are virtual."""
+    """A simulated cluster and a client for it. All times are virtual."""
 
     def __init__(self, settings: Mapping[str, str], layout: Layout, own: Mapping[int, Mapping[str, str]]) -> None:
         self.cluster = SimCluster(1, layout, {**QUIET, **settings})
@@ -44,11 +44,11 @@ class World:
                 machine.config = BrokerConfig.load(overrides=overrides, environ={"CLUSTER_ID": CLUSTER_ID})
         self.client = Client(self.cluster, History(), "client")
         self.frames: list[tuple[float, str, str, bytes]] = []
-        """Delivered bytes: time, source, target, data."""
+        """All delivered bytes, as (time, source, target, data)."""
         self.attempts: list[tuple[float, str, str]] = []
-        """Attempts to connect: time, source, target."""
+        """All connection attempts, as (time, source, target)."""
         self.ports: set[tuple[str, int]] = set()
-        """Targets of all attempts to connect."""
+        """The targets of all connection attempts."""
         self.cluster.network.note = self._note  # type: ignore[method-assign]
         self.cluster.network.of = lambda name: _Watched(self, name)  # type: ignore[method-assign]
 
@@ -57,7 +57,7 @@ class World:
             self.frames.append((self.now_ms, *what[1:]))
 
     def requests(self, api_key: int, source: int, target: int, since_ms: float = 0) -> list[bytes]:
-        """The requests of an API from one node to another, from the API key on."""
+        """Return the requests of one API from `source` to `target`, each starting at its API key."""
         return [
             frame[4:]
             for at_ms, near, far, frame in self.frames
@@ -65,7 +65,7 @@ class World:
         ]
 
     def leader(self) -> int:
-        """The active controller, as the running nodes know it; -1 while there is none."""
+        """Return the active controller as the running nodes know it, or -1 if there is none."""
         nodes = [machine.node for machine in self.cluster.machines.values() if machine.node is not None]
         active = [node.node_id for node in nodes if getattr(node, "metadata", None) and node.metadata.is_active]
         return active[0] if active else -1
@@ -125,7 +125,7 @@ class World:
         return found
 
     async def alter(self, name: str, value: str | None, kind: int = 4, resource: str = "", node_id: int = 1) -> int:
-        """Change a setting live, for all brokers without a `resource`. Returns the error code."""
+        """Change a setting dynamically, cluster-wide if `resource` is empty. Returns the error code."""
         row = IncrementalAlterConfigsRequest.AlterConfigsResource
         change = row.AlterableConfig(name=name, config_operation=0 if value is not None else 1, value=value)
         resources = [row(resource_type=kind, resource_name=resource, configs=[change])]
@@ -170,9 +170,9 @@ def run(
     is_started: bool = True,
     kafka_clock: Clock | None = None,
 ) -> Any:
-    """The result of `story`, which runs once all nodes serve (with `is_started` False: as soon as they begin to start).
+    """Run `story` once all nodes are serving, and return its result. With `is_started` false, do not wait for them.
 
-    `own` are settings of single nodes.
+    `own` holds the settings of individual nodes.
     """
     world = World(settings or {}, layout or {1: COMBINED}, own or {})
     loop = world.cluster.loop

@@ -159,7 +159,7 @@ def test_node_id_and_broker_id_are_synonyms() -> None:
     with pytest.raises(ConfigError, match=r"the same as broker.id, which is 8"):
         load("node.id=7\nbroker.id=8")
     with pytest.raises(ConfigError, match=r"broker\.id: '-1' is not valid"):
-        load("broker.id=-1")  # in old files: ZooKeeper chooses the id
+        load("broker.id=-1")  # old files use this to let ZooKeeper choose the id
 
 
 def test_with_process_roles_nothing_is_added() -> None:

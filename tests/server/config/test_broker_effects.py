@@ -316,6 +316,6 @@ def test_the_window_of_throttles(prefix: str, quota: str) -> None:
 
 
 def _fetch(frame: bytes) -> FetchRequest:
-    """The request in a frame, after its header: key, version, correlation id, client id, no tags."""
+    """Decode the request in a frame, skipping its header: key, version, correlation id, client id and empty tags."""
     version = int.from_bytes(frame[2:4], "big")
     return FetchRequest.decode(frame[10 + int.from_bytes(frame[8:10], "big") + 1 :], version)

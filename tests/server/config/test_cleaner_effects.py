@@ -13,7 +13,7 @@ SEGMENTS = {"cleanup_policy": "compact", "internal_segment_bytes": "500", "min_c
 
 
 async def _until_compacted(world: World, within_ms: float, **configs: str) -> float | None:
-    """The time until duplicate keys are removed; None if they are not."""
+    """Return the time until duplicate keys are removed, or None if they are not removed in time."""
     await world.create_topic("t", **{**SEGMENTS, **configs})
     await world.produce("t", *[b"x" * 200] * 12)
     full = world.log("t").size_bytes
@@ -47,7 +47,7 @@ LIVE: dict[str, tuple[str, str, object]] = {
     "log.cleaner.io.max.bytes.per.second": ("54321.0", "io_bytes_per_second_max", 54321.0),
     "log.cleaner.threads": ("2", "threads", 2),
 }
-"""Setting: a value, and the resulting setting of the running cleaner."""
+"""For each setting, a test value and the resulting setting of the running cleaner."""
 
 
 @pytest.mark.settings("log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size", "log.cleaner.io.buffer.load.factor")

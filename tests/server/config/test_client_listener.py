@@ -1,4 +1,4 @@
-"""`--host` and `--port`, and listeners that follow from the advertised ones."""
+"""`--host` and `--port`, and listeners that are derived from the advertised ones."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ Resource = IncrementalAlterConfigsRequest.AlterConfigsResource
 
 
 def test_results_of_the_broker_need_no_controller() -> None:
-    """Log levels are set already, so the response must not be an error without a controller."""
+    """The log levels have already been changed, so the response must succeed even without a controller."""
     resources = [Resource(resource_type=BROKER_LOGGER_RESOURCE, resource_name="1", configs=[])]
     request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
     settled = Result(error_code=0, resource_type=BROKER_LOGGER_RESOURCE, resource_name="1")

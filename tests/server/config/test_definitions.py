@@ -1,4 +1,4 @@
-"""Every key, type, default, range and update mode against Kafka's own tables (tests/data/configs.json)."""
+"""Compares every key, type, default, range and update mode with Kafka's own tables (tests/data/configs.json)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ ROWS = [(kind, row) for kind, rows in TABLES.items() for row in rows]
 
 
 def keys_where(wanted: Callable[[dict[str, Any]], bool] = lambda row: True) -> Any:
-    """Run the test for each selected key. As parameters, the thousands of keys would take seconds."""
+    """Run the test for each selected key. As pytest parameters, the thousands of keys would take seconds."""
     rows = [(kind, row) for kind, row in ROWS if wanted(row)]
     assert rows
 

@@ -34,7 +34,7 @@ def test_every_setting_has_one_row(kind: Kind) -> None:
 
 @cache
 def marked():
-    """(Kind, name) of the settings in the marks of all tests."""
+    """Return the (kind, name) of every setting that a test's mark names."""
     named = set()
     for path in TESTS.rglob("test_*.py"):
         marks = re.compile(r"^ *@(pytest\.mark\.settings\(.*?\))$", re.MULTILINE | re.DOTALL)
@@ -56,7 +56,7 @@ def test_every_effect_has_a_test(kind: Kind) -> None:
 
 
 def test_common_settings_are_effective() -> None:
-    """A start does not look up their effects."""
+    """Startup skips the effect lookup for these settings, so they must all have an effect."""
     assert {rows("broker")[name].state for name in OFTEN_SET} == {EFFECTIVE}
 
 

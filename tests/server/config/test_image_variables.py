@@ -1,4 +1,4 @@
-"""The variables of the images of Apache, Confluent and Bitnami for stores and users."""
+"""The key store and user variables of the Apache, Confluent and Bitnami images."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ OWN_MODULE = 'org.apache.kafka.common.security.plain.PlainLoginModule required u
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """In place of /etc/kafka/secrets and of Bitnami's directory for settings."""
+    """A stand-in for /etc/kafka/secrets and for Bitnami's config directory."""
     monkeypatch.setattr(image_variables, "SECRETS", str(tmp_path))
     monkeypatch.setattr(bitnami, "CONFIG_DIR", str(tmp_path))
     monkeypatch.setattr(bitnami, "MOUNTED_DIR", str(tmp_path / "mounted"))

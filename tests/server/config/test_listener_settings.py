@@ -1,4 +1,4 @@
-"""Forms of the settings of TLS and SASL. tests/server/security/test_restrictions.py has their effect on clients."""
+"""The prefixed forms of TLS and SASL settings. tests/server/security/test_restrictions.py tests their effect."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ DEFAULTS: dict[str, tuple[str, str, object]] = {
     "max.decompressed.message.bytes": ("1015", "max_decompressed_message_bytes", 1015),
     "message.max.bytes": ("1014", "max_message_bytes", 1014),
 }
-"""Broker setting: a value, and the resulting default in the configuration of logs, which `tests/log` tests further."""
+"""For each broker setting, a test value and the resulting log config default, which `tests/log` tests further."""
 STATIC_ONLY = {
     "log.flush.scheduler.interval.ms": ("1004", "flush_ms", 1004),
     "log.retention.hours": ("2", "retention_ms", 7_200_000),

@@ -57,7 +57,7 @@ def test_listeners_for_clients_and_brokers() -> None:
 
 
 async def _ping(client: Client) -> bool:
-    """Whether the client is served."""
+    """Return whether the client is served."""
     request = ApiVersionsRequest(client_software_name="c", client_software_version="1")
     try:
         await client.ask(ADDRESS, request, 3)
@@ -86,7 +86,7 @@ class Peer:
         self._socket.sendall(struct.pack(">ihhih", 10, 18, 0, 7, -1))
 
     def is_served(self, within_s: float = 10) -> bool | None:
-        """Whether there is a response; None while the connection waits for one."""
+        """Return whether the request gets a response, or None if the connection is still waiting for one."""
         self._socket.settimeout(within_s)
         try:
             return bool(self._socket.recv(4))

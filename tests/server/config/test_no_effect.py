@@ -1,4 +1,4 @@
-"""Warnings about settings without effect, at the start and after a change."""
+"""Warnings about settings that have no effect, at startup and after a change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reader of properties files against the javaproperties package."""
+"""Compares the properties file reader with the javaproperties package."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ async def _first_leader(world: World) -> float:
 
 
 def _controllers(world: World, node_id: int) -> Mapping[int, object]:
-    """The registered controllers, as one node knows them."""
+    """Return the registered controllers as one node knows them."""
     return world.node(node_id).metadata.image.cluster.controllers
 
 
@@ -123,7 +123,7 @@ async def _grow(world: World, changes: int, resources: int = 1, size: int = 1000
 
 
 def _one_to_stop(world: World) -> int:
-    """A separate controller that is not the leader."""
+    """Return a dedicated controller that is not the leader."""
     return next(n for n in world.cluster.machines if n not in (1, world.leader()))
 
 

@@ -39,7 +39,7 @@ async def described(world: World) -> Any:
 
 
 async def session_ms(world: World) -> float:
-    """How long a member stays without a heartbeat."""
+    """Return how long a member stays in the group without a heartbeat."""
     assert (await world.ask(join(), 1)).error_code == 0
     since_ms = world.now_ms
     while (await described(world)).members:
@@ -48,7 +48,7 @@ async def session_ms(world: World) -> float:
 
 
 async def assignment_ms(world: World) -> float:
-    """How long the second member waits for the epoch of its first target."""
+    """Return how long the second member waits for the epoch of its first target assignment."""
     await world.ask(join("a"), 1)
     since_ms = world.now_ms
     epoch = (await world.ask(join("b"), 1)).member_epoch
@@ -106,7 +106,7 @@ def test_the_settings_of_a_group() -> None:
     ],
 )
 def test_limits_for_groups(limit: str, value: int, expected: int) -> None:
-    """A group whose value was valid before the node got other limits uses the nearest one."""
+    """A group's value is clamped if the node's limits have changed since it was set."""
     name = "share." + limit.removeprefix("group.share.")[4:]
     own = {"session.timeout.ms": 48000, "heartbeat.interval.ms": 7000, "assignment.interval.ms": 2000}
     layers = Layers(static={limit: str(value)}, resource={name: str(own[name.removeprefix("share.")])})

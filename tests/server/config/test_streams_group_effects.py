@@ -58,7 +58,7 @@ async def described(world: World) -> Any:
 
 
 async def session_ms(world: World, of: Topology = SIMPLE) -> float:
-    """How long a member stays without a heartbeat."""
+    """Return how long a member stays in the group without a heartbeat."""
     assert (await world.ask(join(topology=of), 1)).error_code == 0
     since_ms = world.now_ms
     while (await described(world)).members:
@@ -67,7 +67,7 @@ async def session_ms(world: World, of: Topology = SIMPLE) -> float:
 
 
 async def assignment_ms(world: World) -> float:
-    """How long the second member waits for the epoch of its first target."""
+    """Return how long the second member waits for the epoch of its first target assignment."""
     await world.ask(join("a"), 1)
     since_ms = world.now_ms
     epoch = (await world.ask(join("b"), 1)).member_epoch
@@ -143,7 +143,7 @@ def test_the_size_of_a_group(size: str, code: int) -> None:
 
 
 async def standbys(world: World) -> int:
-    """The number of standbys of the only task, in a group of three processes."""
+    """Return the number of standbys of the only task, in a group of three processes."""
     for member in ("a", "b", "c"):
         assert (await world.ask(join(member, topology=STATEFUL), 1)).error_code == 0
     await world.until(lambda: "g-store-changelog" in world.image.topics.by_name)
@@ -206,7 +206,7 @@ def test_assignors() -> None:
     ],
 )
 def test_limits_for_groups(limit: str, name: str, value: int, expected: int) -> None:
-    """A group whose value was valid before the node got other limits uses the nearest one."""
+    """A group's value is clamped if the node's limits have changed since it was set."""
     own = {
         "streams.session.timeout.ms": "48000",
         "streams.heartbeat.interval.ms": "7000",

@@ -86,7 +86,7 @@ def test_bounds_of_timestamps() -> None:
 @pytest.mark.settings("min.insync.replicas")
 @pytest.mark.settings("min.insync.replicas", of="topic")
 def test_too_few_in_sync() -> None:
-    """The minimum of a topic, and that of all brokers."""
+    """min.insync.replicas applies both as a topic config and as a cluster-wide default."""
 
     async def story(world: World) -> Any:
         await world.create_topic("t", 1, 2)

@@ -1,4 +1,4 @@
-"""Settings that require unavailable protection are refused by name."""
+"""Security settings that klamm cannot honor are rejected with an error that names them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Text to value and back: Java's rules for numbers, lists, durations, and Kafka's special checks."""
+"""Parsing and rendering of config values: Java's rules for numbers, lists and durations, and Kafka's validators."""
 
 from __future__ import annotations
 

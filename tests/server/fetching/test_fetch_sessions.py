@@ -1,4 +1,4 @@
-"""Fetch sessions (KIP-227): what a request turns into, epoch by epoch."""
+"""Fetch sessions (KIP-227): which partitions each request fetches, epoch by epoch."""
 
 from __future__ import annotations
 

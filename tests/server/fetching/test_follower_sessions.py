@@ -1,4 +1,4 @@
-"""Fetch sessions of followers: what they are told while more than one of the same follower is there."""
+"""Followers' fetch sessions: which one gets new records when the same follower has several."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _VERSION = 17
 
 
 class FollowerConnection:
-    """Broker 2 as its leader sees it on one connection: a session that begins with the first fetch."""
+    """Plays broker 2 on one connection to its leader. The first fetch opens a session."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -28,7 +28,7 @@ class FollowerConnection:
         self.high_watermark = -1
 
     def send(self, *, wait_ms: int = 10_000) -> asyncio.Future[FetchResponse]:
-        """Fetch from where the answers have come to; a position is told when it has changed."""
+        """Fetch from the offset that the responses have reached. The position is sent only when it has changed."""
         asked = FetchRequest.FetchTopic.FetchPartition(
             partition=0, current_leader_epoch=0, fetch_offset=self.offset, partition_max_bytes=1 << 20
         )
@@ -52,7 +52,7 @@ class FollowerConnection:
     is_moved = True
 
     async def take(self, answer: asyncio.Future[FetchResponse]) -> int:
-        """How many bytes of records came."""
+        """Wait for a response, and return the size of its records."""
         response = await asyncio.wait_for(answer, 5)
         assert response.error_code == errors.NONE
         self.session_id, self.session_epoch = response.session_id, self.session_epoch + 1
@@ -64,7 +64,7 @@ class FollowerConnection:
         return size
 
     async def settle(self) -> None:
-        """Fetch until there is nothing to be told any more."""
+        """Fetch until the leader has nothing more to report."""
         while await self.take(self.send(wait_ms=0)):
             pass
         await self.take(self.send(wait_ms=0))
@@ -77,16 +77,16 @@ async def lab() -> AsyncIterator[Lab]:
         await lab.start(2)
         lab.create([1, 2])
         await eventually(lambda: lab[1].replicas.get("t", 0).followers)
-        await lab[2].stop()  # from here on it is played
+        await lab[2].stop()  # from here on the test plays broker 2
         yield lab
     finally:
         await lab.stop()
 
 
 async def test_what_an_older_connection_still_waits_for_ends_nothing(lab: Lab) -> None:
-    """A broker that is back at once: the fetch of its life before waits at the leader until its time is over.
+    """After a quick restart, the broker's old fetch still waits at the leader until it times out.
 
-    That life has been put out of the ISR, so that its session looks at the partition until the end.
+    The old incarnation was removed from the ISR, so its session keeps reading the partition until then.
     """
     lab.fence(2)
     lab.change(isr=[1])
@@ -104,8 +104,10 @@ async def test_what_an_older_connection_still_waits_for_ends_nothing(lab: Lab) -
 
 
 async def test_a_fetch_that_comes_late_ends_nothing(lab: Lab) -> None:
-    """A request of a lost connection may arrive behind those of the next one: the living session is told all the same,
-    with its next fetch at the latest."""
+    """A request from a lost connection may arrive after those of its successor.
+
+    The live session must still get new records, at the latest with its next fetch.
+    """
     old, new = FollowerConnection(lab), FollowerConnection(lab)
     await old.settle()
     await new.settle()

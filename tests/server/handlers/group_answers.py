@@ -1,4 +1,4 @@
-"""Answers of a conversation in a form that two brokers share: member ids are numbered, topic ids named, ports fixed."""
+"""Normalizes responses so that two brokers' can be compared: numbered member ids, named topic ids and fixed ports."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from klamm.kproto.schema import Message
 _MEMBER = re.compile(r"[A-Za-z0-9_]*-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 
 _ANY_LEADER = {"full_group"}
-"""Where Kafka lets the order of a hash table choose the next leader."""
+"""The conversations in which Kafka's choice of the next leader depends on hash table order."""
 
 
 class Transcript:
-    """What was asked and answered, as lines of text."""
+    """The requests and responses of a conversation, as lines of text."""
 
     def __init__(self, topic_ids: dict[str, str]) -> None:
-        """`topic_ids`: text form of the id -> name."""
+        """`topic_ids` maps each topic id, as a string, to the topic's name."""
         self.lines: list[str] = []
         self._topic_ids = topic_ids
         self._members: dict[str, str] = {}
@@ -36,7 +36,7 @@ class Transcript:
 
 
 def _settled(form: Any) -> Any:
-    """Without what differs by the run or is a broker's own wording; lists whose order means nothing are sorted."""
+    """Drop values that vary between runs or are broker-specific wording, and sort lists whose order does not matter."""
     if isinstance(form, list):
         return [_settled(item) for item in form]
     if not isinstance(form, dict):

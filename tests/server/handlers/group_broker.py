@@ -1,4 +1,4 @@
-"""A broker that is nothing but its group coordinator, and a speaker that calls its handlers through the codec."""
+"""A fake broker with only a group coordinator, and a `Speaker` that calls its handlers through the codec."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def topic_id(name: str) -> bytes:
 
 
 def topic_records(name: str, partitions: int) -> list[Message]:
-    """A topic whose leader is broker 1."""
+    """Return the metadata records of a topic whose leader is broker 1."""
     found = [
         m.PartitionRecord(
             partition_id=index,
@@ -82,7 +82,7 @@ class _Metadata:
 
 
 class _Topics:
-    """Creates an internal topic as the controller would; `fails` when there are too few brokers."""
+    """Creates an internal topic as the controller would. `fails` simulates having too few brokers."""
 
     def __init__(self, metadata: _Metadata) -> None:
         self._metadata = metadata
@@ -98,7 +98,7 @@ class _Topics:
 
 
 class _Replicas:
-    """Open at once, unless `opening` is set."""
+    """Fake replicas that are open immediately, unless `opening` is set."""
 
     def __init__(self) -> None:
         self.opening: Reply[None] | None = None
@@ -116,7 +116,7 @@ def _no_channel(broker_id: int) -> Any:
 
 
 class GroupBroker:
-    """The ports that group handlers use, and the clock behind them."""
+    """The dependencies that the group handlers use, and their clock."""
 
     def __init__(self, topics: dict[str, int]) -> None:
         self.clock = self.kafka_clock = FakeClock()
@@ -135,7 +135,7 @@ class GroupBroker:
             self.groups.on_leadership(index, partition)
 
     def call(self, version: int, request: Message, client_id: str | None = "c") -> Any:
-        """The handler's answer or an awaitable of it, for a request that has been through the codec."""
+        """Encode and decode a request, call its handler, and return the response or an awaitable for it."""
         key = request.__schema__.key
         route = find_route(key, apis.BROKER)
         assert route is not None and APIS[key].low <= version <= APIS[key].high
@@ -150,7 +150,7 @@ class GroupBroker:
             return route.response(error_code=error.code)  # as dispatch does
 
     async def ask(self, version: int, request: Message, client_id: str | None = "c") -> Any:
-        """The answer, however long the clock has to be moved for it; it has been through the codec too."""
+        """Return the response after encoding and decoding it, advancing the clock as far as necessary."""
         return await self.finish(version, self.call(version, request, client_id))
 
     async def finish(self, version: int, answer: Any) -> Any:
@@ -167,7 +167,7 @@ class GroupBroker:
 
 
 class InProcess:
-    """A speaker. Its methods run the event loop, so it stands outside of coroutines."""
+    """A `Speaker` for the in-process broker. Its methods run the event loop, so do not call them from a coroutine."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, topics: dict[str, int]) -> None:
         self._loop = loop

@@ -1,8 +1,8 @@
-"""What clients say to a group coordinator, step by step; spoken to real Kafka once and to our handlers in each test.
+"""Scripted request sequences for a group coordinator, recorded once against real Kafka and replayed in the tests.
 
-A conversation is a function of a `Speaker`, who sends requests and keeps the answers. Topics: t with three partitions,
-u and w with one. Broker settings: group.max.size 4, group.min.session.timeout.ms 10, no initial rebalance delay, three
-partitions of `__consumer_offsets`.
+A conversation is a function that takes a `Speaker`, which sends requests and keeps the responses. Topic t has three
+partitions, and u and w have one each. The broker has group.max.size 4, group.min.session.timeout.ms 10, no initial
+rebalance delay, and three `__consumer_offsets` partitions.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ TOPICS: Final = {"t": 3, "u": 1, "w": 1}
 
 
 class Speaker(Protocol):
-    """One side of a conversation; `who` names the connection."""
+    """The client side of a conversation. `who` names the connection to use."""
 
     ids: dict[str, bytes]
     """Topic ids by name; "nope" is the id of no topic."""
 
     def ask(self, version: int, request: Message, who: str = "main", client_id: str | None = "c") -> Any:
-        """Send, and wait for the answer."""
+        """Send a request and wait for the response."""
         ...
 
     def start(self, version: int, request: Message, who: str) -> None:
-        """Send, and wait until the broker has it."""
+        """Send a request and wait only until the broker has received it."""
         ...
 
     def finish(self, who: str) -> Any:
-        """The answer to what was started."""
+        """Return the response to the request sent with `start`."""
         ...
 
     def delete_topic(self, name: str) -> None: ...
@@ -66,7 +66,7 @@ def old_leave(group: str, member: str) -> LeaveGroupRequest:
 
 
 def found(s: Speaker, group: str, who: str, version: int = 9, **fields: Any) -> Any:
-    """Join a group that has no members, coming back with the member id when told to."""
+    """Join an empty group, rejoining with the assigned member id if the broker requires that."""
     answer = s.ask(version, r.join(group, **fields), who)
     if answer.error_code == errors.MEMBER_ID_REQUIRED:
         answer = s.ask(version, r.join(group, answer.member_id, **fields), who)
@@ -143,7 +143,7 @@ def refused_joins(s: Speaker) -> None:
 
 
 def every_version(s: Speaker) -> None:
-    """One member a version, through all that it can say."""
+    """For each API version, take one member through all group requests."""
     for version in range(10):
         group = f"v{version}"
         member = found(s, group, "a", version).member_id
@@ -172,7 +172,7 @@ def every_version(s: Speaker) -> None:
 
 
 def one_member(s: Speaker) -> None:
-    """What a group answers to right and wrong callers, before and after the assignment."""
+    """Send valid and invalid requests to a one-member group, before and after the assignment."""
     m = found(s, "g", "a", protocols=r.RANGE_FIRST).member_id
     s.ask(5, r.sync("g", 7, m), "a")
     s.ask(5, r.sync("g", 1, "zz"), "a")
@@ -222,7 +222,7 @@ def one_member(s: Speaker) -> None:
 
 
 def two_members(s: Speaker, m: str) -> None:
-    """A second member comes to the group of `one_member`; both leave."""
+    """Add a second member to the group from `one_member`, then let both leave."""
     n = s.ask(9, r.join("g", protocols=r.RR_FIRST), "b").member_id
     s.ask(4, r.heartbeat("g", 1, n))
     s.ask(5, r.sync("g", 1, n))
@@ -266,7 +266,7 @@ def two_members(s: Speaker, m: str) -> None:
 
 
 def static_members(s: Speaker) -> None:
-    """KIP-345: who comes back under its instance id gets its place, who was there before is fenced."""
+    """KIP-345: a member that rejoins with its instance id takes over, and the previous member is fenced."""
 
     def come(who: str, version: int = 9, **fields: Any) -> Any:
         return s.ask(version, r.join("st", instance="i1", **fields), who)
@@ -308,7 +308,7 @@ def static_members(s: Speaker) -> None:
 
 
 def full_group(s: Speaker) -> None:
-    """group.max.size counts those who have joined while the group rebalances; one that comes too late is out."""
+    """group.max.size counts the members that have joined during a rebalance, so a late one is rejected."""
     m = found(s, "max", "a", rebalance=2000).member_id
     s.ask(5, r.sync("max", 1, m), "a")
     members = {who: s.ask(9, r.join("max", rebalance=2000), who).member_id for who in "bcdef"}
@@ -330,7 +330,10 @@ def other_protocol_type(s: Speaker) -> None:
 
 
 def interrupted(s: Speaker) -> None:
-    """Who waits for an assignment is sent back when another member comes; who leaves while it joins is told so."""
+    """A member waiting for its assignment must rejoin when another joins.
+
+    One that leaves while joining gets an error.
+    """
     m = found(s, "w", "a").member_id
     s.ask(5, r.sync("w", 1, m, assign={m: b"1"}), "a")
     n = s.ask(9, r.join("w"), "b").member_id
@@ -347,7 +350,7 @@ def interrupted(s: Speaker) -> None:
 
 
 def offsets_alone(s: Speaker) -> None:
-    """Groups without members: offsets that somebody keeps here."""
+    """Use groups without members, which only store offsets."""
     s.ask(4, r.commit("ret", retention=3600000))
     s.ask(5, r.fetch("ret", None))
     s.ask(9, r.commit("dup", offsets=(("t", 0, 1, "a"), ("t", 0, 2, "b"))))
@@ -372,4 +375,4 @@ CONVERSATIONS: Final[tuple[Callable[[Speaker], None], ...]] = (
     interrupted,
     offsets_alone,
 )
-"""In this order, on one broker: later ones see the groups that earlier ones left."""
+"""The conversations run in this order on one broker, so later ones see the groups that earlier ones left."""

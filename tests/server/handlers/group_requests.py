@@ -74,7 +74,7 @@ def sync(
 
 
 def old_sync(group: str, generation: int, member: str, assign: Mapping[str, bytes] | None = None) -> SyncGroupRequest:
-    """As before version 5: without protocol type and name."""
+    """Return a SyncGroup request without protocol type and name, as before version 5."""
     return sync(group, generation, member, kind=None, protocol=None, assign=assign)
 
 
@@ -99,7 +99,7 @@ def commit(
     retention: int = -1,
     ids: Ids | None = None,
 ) -> OffsetCommitRequest:
-    """`offsets`: topic, partition, offset, metadata. With `ids` topics are sent as ids (version 10)."""
+    """Return an OffsetCommit request for (topic, partition, offset, metadata) tuples. `ids` sends topic ids (v10)."""
     topic = OffsetCommitRequest.OffsetCommitRequestTopic
     found: dict[str, list[Any]] = {}
     for name, index, offset, metadata in offsets:
@@ -122,7 +122,7 @@ def commit(
 
 
 def fetch(group: str, topics: Topics | None, *, stable: bool = False) -> OffsetFetchRequest:
-    """Up to version 7."""
+    """Return an OffsetFetch request for versions up to 7."""
     topic = OffsetFetchRequest.OffsetFetchRequestTopic
     asked = None if topics is None else [topic(name=n, partition_indexes=list(p)) for n, p in topics]
     return OffsetFetchRequest(group_id=group, topics=asked, require_stable=stable)
@@ -131,7 +131,7 @@ def fetch(group: str, topics: Topics | None, *, stable: bool = False) -> OffsetF
 def fetch_groups(
     *groups: tuple[str, Topics | None], ids: Ids | None = None, member: tuple[str, int] | None = None
 ) -> OffsetFetchRequest:
-    """Versions 8 and 9, with `ids` 10. `member`: id and epoch of the member that asks."""
+    """Return an OffsetFetch request for v8 and v9, or v10 with `ids`. `member` is the sender's (id, epoch)."""
     topic = FetchGroup.OffsetFetchRequestTopics
     found = []
     for group, topics in groups:

@@ -64,7 +64,7 @@ class _Connection:
 
 
 class OverSockets:
-    """A speaker to a broker on 127.0.0.1."""
+    """A `Speaker` that talks to a broker on 127.0.0.1."""
 
     def __init__(self, port: int) -> None:
         self._port = port

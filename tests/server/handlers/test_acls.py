@@ -1,4 +1,4 @@
-"""The ACL APIs without an authorizer: SECURITY_DISABLED in every place, a closed connection for unknown elements."""
+"""The ACL APIs without an authorizer: SECURITY_DISABLED everywhere, and a closed connection for UNKNOWN elements."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FILTER = {"resource_type_filter": 1, "resource_name_filter": None, "pattern_type
 
 
 def ask(handler: Any, version: int, request: Any, response: Any) -> Any:
-    """The response as a client of that version reads it."""
+    """Return the response as a client of that version decodes it."""
     read = type(request).decode(request.encode(version), version)
     context = RequestContext(request.__schema__.key, version, "me", "", "PLAINTEXT", 1)
     broker: Any = SimpleNamespace(policies=None)

@@ -1,4 +1,4 @@
-"""AlterClientQuotas and DescribeClientQuotas over the wire: what is set is shown, in both versions."""
+"""AlterClientQuotas and DescribeClientQuotas over the wire: quotas that are set are described, in both versions."""
 
 from __future__ import annotations
 

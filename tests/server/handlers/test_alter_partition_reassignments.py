@@ -1,4 +1,4 @@
-"""AlterPartitionReassignments over the wire: errors of single partitions, and a move to where it is."""
+"""AlterPartitionReassignments over the wire: per-partition errors, and a reassignment to the current replicas."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ def ranges(answer: bytes) -> dict[int, tuple[int, int]]:
 
 
 def test_only_what_an_older_controller_supports_is_advertised(broker: Any) -> None:
-    """A request that is forwarded arrives there in the client's version."""
+    """A forwarded request reaches the controller in the client's version."""
     own = ranges(quick(broker, 3))
     broker.controller.versions = {apis.CREATE_TOPICS: (2, 6), apis.ALTER_PARTITION_REASSIGNMENTS: (0, 0)}
     with_older = ranges(quick(broker, 3))
@@ -85,7 +85,7 @@ def test_only_what_an_older_controller_supports_is_advertised(broker: Any) -> No
     ],
 )
 def test_clients_of_another_node_start_again(broker: Any, cluster_id: str | None, node_id: int, code: int) -> None:
-    """An address can belong to another node, or to another cluster, after some time (KIP-1242)."""
+    """Over time, an address can come to belong to another node or cluster (KIP-1242)."""
     request = ApiVersionsRequest(
         client_software_name="a", client_software_version="1", cluster_id=cluster_id, node_id=node_id
     )
@@ -98,7 +98,7 @@ def test_clients_of_another_node_start_again(broker: Any, cluster_id: str | None
         return
     assert api_versions.handle_small(broker, context, small)
     if cluster_id is not None:
-        broker.node_id = 3  # nodes in one process share what is cached
+        broker.node_id = 3  # nodes in one process share the cache
         with pytest.raises(KafkaError):
             api_versions.handle_small(broker, context, small)
 

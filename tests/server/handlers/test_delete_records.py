@@ -1,4 +1,4 @@
-"""DeleteRecords: each partition once in the answer, topics without partitions not at all."""
+"""DeleteRecords: the response lists each partition once, and leaves out topics without partitions."""
 
 from __future__ import annotations
 

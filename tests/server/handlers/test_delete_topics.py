@@ -1,4 +1,4 @@
-"""DeleteTopics where `delete.topic.enable` forbids it; the rest is the controller's (tests/metadata)."""
+"""DeleteTopics when `delete.topic.enable` forbids it. tests/metadata covers the controller's part."""
 
 from __future__ import annotations
 

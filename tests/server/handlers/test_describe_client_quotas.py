@@ -1,4 +1,4 @@
-"""DescribeClientQuotas over the wire: a filter that is none is an error of the whole, with no entries at all."""
+"""DescribeClientQuotas over the wire: an invalid filter fails the whole request, with null entries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeConfigs: what stands in the place of a message, and which names are brokers."""
+"""DescribeConfigs: the error message fields, and which resource names are accepted for brokers."""
 
 from __future__ import annotations
 

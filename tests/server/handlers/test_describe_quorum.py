@@ -1,4 +1,4 @@
-"""DescribeQuorum: every version has an answer; directory ids and addresses since version 2 (KIP-853)."""
+"""DescribeQuorum: every version gets a response, with directory ids and addresses from version 2 (KIP-853)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials: named users, all users, users that there are not or that are named twice."""
+"""DescribeUserScramCredentials: named users, all users, unknown users and duplicates."""
 
 from __future__ import annotations
 

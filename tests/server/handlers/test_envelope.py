@@ -37,7 +37,7 @@ def forwarded(user: str = "ANONYMOUS") -> EnvelopeRequest:
 
 
 def controller(code: int) -> Any:
-    """A controller whose DescribeQuorum response has that error in the partition."""
+    """Return a fake controller whose DescribeQuorum response has this partition error."""
     partition = Topic.PartitionData(
         partition_index=0, error_code=code, leader_id=0, leader_epoch=0, high_watermark=0, current_voters=[],
         observers=[],
@@ -53,7 +53,7 @@ def controller(code: int) -> Any:
 
 
 def result(work: Any) -> Any:
-    """The result of a handler that does not wait."""
+    """Return the result of a handler that does not wait."""
     while True:
         try:
             assert next(work) is None

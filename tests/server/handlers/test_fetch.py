@@ -1,4 +1,4 @@
-"""Fetch as Kafka answers it: what is missing comes last, limits below zero, unknown epochs, isolation levels."""
+"""Fetch behaves as in Kafka: missing partitions last, negative limits, unknown epochs and isolation levels."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_a_session_may_begin_empty(wire: WireClient) -> None:
 
 
 def test_followers_that_are_none(wire: WireClient) -> None:
-    # With the right epoch it may know of a replica that the leader does not know of yet.
+    # A follower with the right epoch may know of a replica that the leader has not heard of yet.
     answer = ask(wire, want("t", current_leader_epoch=0), replica_id=7)
     assert codes(answer) == [("t", errors.UNKNOWN_LEADER_EPOCH)]
     assert codes(ask(wire, want("t"), replica_id=7)) == [("t", errors.NOT_LEADER_OR_FOLLOWER)]
@@ -105,7 +105,7 @@ def test_followers_that_are_none(wire: WireClient) -> None:
     (partition,) = answer.responses[0].partitions
     assert partition.error_code == errors.NOT_LEADER_OR_FOLLOWER
     assert partition.current_leader.leader_id >= 0
-    assert answer.node_endpoints == []  # followers know their leaders' addresses by the metadata
+    assert answer.node_endpoints == []  # followers get their leaders' addresses from the metadata
 
 
 def test_a_session_goes_by_the_name_that_an_id_stood_for(cluster: Cluster, wire: WireClient) -> None:
@@ -120,7 +120,7 @@ def test_a_session_goes_by_the_name_that_an_id_stood_for(cluster: Cluster, wire:
         return [p.error_code for t in wire.ask(request, 13, FetchResponse).responses for p in t.partitions]
 
     wire.ask(DeleteTopicsRequest(topic_names=["replaced"], timeout_ms=1000), 5, DeleteTopicsResponse)
-    cluster.create_topic("later", partitions=1)  # when that is there, the other one is gone
+    cluster.create_topic("later", partitions=1)  # once this topic exists, the deletion has been applied too
     assert seen(1) == [errors.UNKNOWN_TOPIC_OR_PARTITION]
     cluster.create_topic("replaced", partitions=1)
     assert seen(2) == [errors.INCONSISTENT_TOPIC_ID]

@@ -1,4 +1,4 @@
-"""FindCoordinator: creating the topic, and partitions that nobody can be asked about."""
+"""FindCoordinator: creating the internal topic, and partitions without an available leader."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every answer of every group API as real Kafka gave it to the same requests (tests/data/groups)."""
+"""Every group API responds as real Kafka did to the same requests (tests/data/groups)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""InitProducerId of an idempotent producer: id and epoch come together or not at all."""
+"""InitProducerId for an idempotent producer: id and epoch must be given together or not at all."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The first look-up of a coordinator creates its internal topic, of whichever kind."""
+"""The first lookup of any kind of coordinator creates its internal topic."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""JoinGroup: what old versions say where newer ones have null."""
+"""JoinGroup: what old versions send in fields that are null in newer ones."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ async def test_no_protocol_name(version: int, shown: str | None) -> None:
 
 
 async def test_no_protocol_name_after_waiting() -> None:
-    """An old client whose join fails while it waits: here because the broker stops leading."""
+    """An old client's join fails while it waits, here because the broker stops being the coordinator."""
     broker = GroupBroker({})
     waiting = broker.call(3, join("g"))
     for index in range(3):
@@ -27,7 +27,7 @@ async def test_no_protocol_name_after_waiting() -> None:
 
 @pytest.mark.parametrize(("version", "expected"), [(0, 7000), (1, 9000)])
 async def test_version_0_has_no_rebalance_timeout(version: int, expected: int) -> None:
-    """The session's timeout stands for it."""
+    """The session timeout is used instead."""
     broker = GroupBroker({})
     await broker.ask(version, join("g", session=7000, rebalance=9000 if version else -1))
     shard = broker.groups.runtime.shard("g")

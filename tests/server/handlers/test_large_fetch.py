@@ -1,4 +1,4 @@
-"""A fetch of very many partitions is served in parts: the response is the same, and others are served in between."""
+"""A fetch of very many partitions is served in chunks, with the same response and without blocking other clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""LeaveGroup: one member's error is the whole answer before version 3."""
+"""LeaveGroup: before version 3, the single member's error is the top-level error."""
 
 from __future__ import annotations
 

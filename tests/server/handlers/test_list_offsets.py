@@ -1,4 +1,4 @@
-"""ListOffsets as Kafka answers it: partitions named twice, wrong epochs and isolation levels, empty partitions."""
+"""ListOffsets behaves as in Kafka: duplicate partitions, wrong epochs and isolation levels, and empty partitions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def topic(cluster: Cluster) -> None:
 def ask(
     wire: WireClient, *topics: tuple[str, list[Partition]], isolation_level: int = 0
 ) -> list[tuple[str, list[int]]]:
-    """(topic, error codes of its partitions) in the order of the answer."""
+    """Return (topic, its partitions' error codes) pairs in response order."""
     rows = [Topic(name=name, partitions=partitions) for name, partitions in topics]
     request = ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level, topics=rows)
     answer = wire.ask(request, 7, ListOffsetsResponse)

@@ -1,4 +1,4 @@
-"""ListPartitionReassignments over the wire: nothing moves in a cluster of one."""
+"""ListPartitionReassignments over the wire: a single-broker cluster has no reassignments."""
 
 from __future__ import annotations
 

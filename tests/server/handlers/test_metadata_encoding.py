@@ -1,4 +1,4 @@
-"""Topics in Metadata responses are encoded from pieces that are reused, with the same result as one by one."""
+"""Metadata responses reuse encoded pieces, with the same result as encoding each partition separately."""
 
 from __future__ import annotations
 
@@ -73,13 +73,13 @@ def broker_with(*topics: TopicImage) -> Broker:
 
 
 def respond(node: Broker, version: int) -> Work[MetadataResponse]:
-    """The response about all topics."""
+    """Return the Metadata response for all topics."""
     request = MetadataRequest(topics=[] if version == 0 else None)
     return metadata.handle(node, RequestContext(3, version, "me", "", LISTENER, 1), request)
 
 
 def described(partitions: dict[int, PartitionRegistration], version: int) -> list[Partition]:
-    """What a client reads about the partitions of a topic."""
+    """Return a topic's partitions as a client decodes them."""
     raw = do_at_once(respond(broker_with(TopicImage("t", b"t" * 16, partitions)), version)).encode(version)
     response = MetadataResponse.decode(raw, version)
     assert response.encode(version) == raw

@@ -1,4 +1,4 @@
-"""OffsetCommit: partitions that do not exist beside those that do, also when the commit takes its time."""
+"""OffsetCommit with a mix of existing and missing partitions, including when the commit is slow."""
 
 from __future__ import annotations
 

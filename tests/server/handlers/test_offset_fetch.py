@@ -1,4 +1,4 @@
-"""OffsetFetch: errors of a group in each form, several groups, ids of topics that are gone."""
+"""OffsetFetch: group errors in each response format, several groups, and ids of deleted topics."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_groups_of_several_partitions(broker: GroupBroker) -> None:
 
 
 async def test_a_deleted_topic_has_no_offsets_by_id(broker: GroupBroker) -> None:
-    """Between its deletion and that of its offsets; a new topic of that name does not inherit them."""
+    """This applies between the deletion of a topic and of its offsets. A recreated topic does not inherit them."""
     await broker.ask(9, commit("g", offsets=(("t", 0, 1, "m"), ("u", 0, 2, "m"))))
     broker.metadata.apply(m.RemoveTopicRecord(topic_id=topic_id("u")))
     ids = {"t": topic_id("t"), "u": topic_id("u")}

@@ -1,4 +1,4 @@
-"""A request that is served by hand has the answer and the effect that it has when it is decoded and handled."""
+"""The fast path for small Produce requests gives the same response and effect as the full decoder and handler."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Replicas:
 
 
 class Served:
-    """One broker: what it answered, and what is in its log."""
+    """One broker, with its responses and the contents of its log."""
 
     def __init__(self, by_hand: bool) -> None:
         lab = Lab()
@@ -80,7 +80,7 @@ class Served:
         self._by_hand = by_hand
 
     def send(self, frame: bytes, version: int, body_at: int) -> bytes | str | None:
-        """The answer's body; the error that closes the connection; None: not one to be served by hand."""
+        """Return the response body, or the error that closes the connection, or None if the fast path declines."""
         context = RequestContext(0, version, "me", "", "PLAINTEXT", 1)
         view = memoryview(bytearray(frame))
         try:
@@ -186,5 +186,5 @@ def test_a_cut_or_lengthened_frame_is_not(version: int) -> None:
 
 
 def test_the_log_is_done_with_what_stands_in_the_scratch_buffer() -> None:
-    """Larger batches are written later, out of a buffer of their own."""
+    """Larger batches are written later, from their own buffer."""
     assert SCRATCH_BYTES <= LARGE_WRITE_BYTES

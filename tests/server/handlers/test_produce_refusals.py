@@ -1,4 +1,4 @@
-"""What Produce refuses, and what it tells of it, as Kafka does."""
+"""Produce rejects the same requests as Kafka, with the same error details."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DeleteRecords and ListOffsets of partitions with several replicas: what they wait for, and what they do not know."""
+"""DeleteRecords and ListOffsets on replicated partitions: when they wait, and when an offset is not known yet."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def delete(lab: Lab, offset: int, timeout_ms: int) -> asyncio.Future[DeleteRecor
     asked = row.DeleteRecordsPartition(partition_index=0, offset=offset)
     request = DeleteRecordsRequest(topics=[row(name=TOPIC, partitions=[asked])], timeout_ms=timeout_ms)
     answer: Any = do_at_once(delete_records.handle(lab[1].broker, lab[1].context(apis.DELETE_RECORDS, 2), request))
-    assert isinstance(answer, Reply)  # followers are to delete, too: nothing is answered at once
+    assert isinstance(answer, Reply)  # the response waits for the followers to delete too
     lab[1].replicas.read_done()
     return answer.future()
 
 
 async def deleted(answer: asyncio.Future[DeleteRecordsResponse]) -> tuple[int, int]:
-    """(error code, low watermark)"""
+    """Wait for the response and return (error code, low watermark)."""
     row = (await asyncio.wait_for(answer, 10)).topics[0].partitions[0]
     return row.error_code, row.low_watermark
 
@@ -59,7 +59,7 @@ async def test_deletion_times_out_while_a_live_replica_does_not_follow(lab: Lab)
     await lab[1].produced(batch(1))
     await lab[2].stop()
     assert (await deleted(delete(lab, 1, 50)))[0] == errors.REQUEST_TIMED_OUT
-    assert lab[1].log().log_start_offset == 1  # it has begun, and is not taken back
+    assert lab[1].log().log_start_offset == 1  # the deletion has started and is not undone
 
 
 async def test_deletion_waits_no_longer_for_a_broker_that_is_fenced(lab: Lab) -> None:
@@ -85,7 +85,7 @@ async def test_a_leader_that_resigns_says_so_to_who_waits_for_deletion(lab: Lab)
 
 
 def latest(lab: Lab, version: int, timestamp: int = _LATEST) -> tuple[int, int]:
-    """(error code, offset) as broker 2 answers."""
+    """Return (error code, offset) from broker 2."""
     row = ListOffsetsRequest.ListOffsetsTopic
     asked = row.ListOffsetsPartition(partition_index=0, current_leader_epoch=-1, timestamp=timestamp)
     request = ListOffsetsRequest(replica_id=-1, isolation_level=0, topics=[row(name=TOPIC, partitions=[asked])])
@@ -95,7 +95,7 @@ def latest(lab: Lab, version: int, timestamp: int = _LATEST) -> tuple[int, int]:
 
 
 async def test_a_new_leader_names_no_end_before_it_knows_what_is_committed(lab: Lab) -> None:
-    """KIP-207. Broker 3 is in sync and away, so that nobody knows whether it has what the others have."""
+    """KIP-207. Broker 3 is in the ISR but down, so it is unknown whether it has all the others' records."""
     await lab.start(3, replica_lag_time_max_ms="60000")
     lab.create([1, 2, 3])
     await lab[3].stop()

@@ -124,7 +124,7 @@ class Producer:
 
 
 def read(wire: WireClient, topic: str) -> list[bytes | None]:
-    """The values that a read_committed consumer returns."""
+    """Return the values that a read_committed consumer gets."""
     row = FetchRequest.FetchTopic
     wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)]
     request = FetchRequest(max_wait_ms=0, isolation_level=1, topics=[row(topic=topic, partitions=wants)])
@@ -142,7 +142,7 @@ def read(wire: WireClient, topic: str) -> list[bytes | None]:
 
 
 def offset(wire: WireClient, group: str) -> tuple[int, int]:
-    """The error code and the offset of topic `in` for a consumer that requires stable offsets."""
+    """Return the error code and offset of topic `in` for a consumer that requires stable offsets."""
     row = OffsetFetchRequest.OffsetFetchRequestGroup
     topics = [row.OffsetFetchRequestTopics(name="in", partition_indexes=[0])]
     request = OffsetFetchRequest(require_stable=True, groups=[row(group_id=group, topics=topics)])

@@ -1,4 +1,4 @@
-"""UnregisterBroker over the wire: a broker that nobody knows."""
+"""UnregisterBroker over the wire, for an unknown broker."""
 
 from __future__ import annotations
 

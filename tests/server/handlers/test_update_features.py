@@ -1,4 +1,4 @@
-"""UpdateFeatures over the wire: who gets a result for each feature, and what ApiVersions tells afterwards."""
+"""UpdateFeatures over the wire: which versions get per-feature results, and what ApiVersions reports afterwards."""
 
 from __future__ import annotations
 

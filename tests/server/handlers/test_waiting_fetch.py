@@ -64,7 +64,7 @@ async def fill(lab: Lab, batches: int, partitions: int = 1) -> None:
     ],
 )
 async def test_as_much_as_a_response_can_hold_is_enough(lab: Lab, more: dict[str, Any], least: int) -> None:
-    """Whole batches rarely fill it to the byte."""
+    """Whole batches rarely fill a response exactly."""
     await lab.start(1)
     lab.create([1], partitions=2)
     await fill(lab, 20, partitions=2)
@@ -72,7 +72,7 @@ async def test_as_much_as_a_response_can_hold_is_enough(lab: Lab, more: dict[str
 
 
 async def test_partitions_that_may_give_less_than_is_asked_for_are_waited_with(lab: Lab) -> None:
-    """As Kafka does."""
+    """Kafka behaves the same."""
     await lab.start(1)
     lab.create([1])
     await fill(lab, 20)
@@ -164,7 +164,7 @@ async def test_a_change_of_leadership_ends_the_wait(lab: Lab) -> None:
 
 
 async def test_a_response_that_would_be_empty_waits(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Offsets promise more than there is once a compaction has removed the batches at the end of a segment."""
+    """Offsets overstate the available data once compaction has removed the batches at the end of a segment."""
     await lab.start(1)
     lab.create([1])
     await fill(lab, 1)

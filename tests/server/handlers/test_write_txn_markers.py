@@ -1,4 +1,4 @@
-"""Transaction markers of a coordinator: what they decide for consumers, and when the response is sent."""
+"""WriteTxnMarkers: the markers' effect on consumers, and when the response is sent."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def lab() -> AsyncIterator[Lab]:
 
 
 async def write(lab: Lab, producer: int, sequence: int = 0, epoch: int = 0) -> int:
-    """A record in a transaction of `producer`. Returns its offset."""
+    """Write a record in a transaction of `producer`, and return its offset."""
     data = build_batch(
         [Record(0, 1_700_000_000_000, b"k", b"%d" % producer)],
         producer_id=producer,
@@ -51,7 +51,7 @@ async def write(lab: Lab, producer: int, sequence: int = 0, epoch: int = 0) -> i
 
 
 def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: str = TOPIC, **more: Any) -> Any:
-    """Send markers; a future of the error codes."""
+    """Send markers, and return a future for the error codes."""
     row = WriteTxnMarkersRequest.WritableTxnMarker
     fields = {"producer_epoch": 0, "coordinator_epoch": 0, **more}
     places = [row.WritableTxnMarkerTopic(name=topic, partition_indexes=[0])]
@@ -73,7 +73,7 @@ def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: 
 
 
 def read(lab: Lab, *, wait_ms: int = 0, min_bytes: int = 0) -> Any:
-    """A read_committed fetch from offset 0."""
+    """Send a read_committed fetch from offset 0."""
     row = FetchRequest.FetchTopic
     wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)]
     request = FetchRequest(max_wait_ms=wait_ms, min_bytes=min_bytes, isolation_level=READ_COMMITTED)
@@ -82,7 +82,7 @@ def read(lab: Lab, *, wait_ms: int = 0, min_bytes: int = 0) -> Any:
 
 
 def committed(answer: FetchResponse) -> list[bytes | None]:
-    """The values that a consumer returns."""
+    """Return the values that a consumer would deliver."""
     found = answer.responses[0].partitions[0]
     aborted = {txn.producer_id: txn.first_offset for txn in found.aborted_transactions or ()}
     values = []

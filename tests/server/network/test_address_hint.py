@@ -1,6 +1,6 @@
-"""The log names the address that clients do not reach, and the variable to set. Health checks cause no such line.
+"""The log names an address that clients cannot reach, and the variable to set. Health checks do not trigger that.
 
-The requests are those that the clients sent to a broker whose advertised port was closed.
+The requests are those that real clients sent to a broker whose advertised port was closed.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ MISSING_TOPIC.allow_auto_topic_creation = False
 
 
 class LaterClock(SystemClock):
-    """The system's clock, which tests put forward."""
+    """A system clock that tests can advance."""
 
     ahead_ms = 0.0
 
@@ -55,7 +55,7 @@ class LaterClock(SystemClock):
 
 
 class Served(NamedTuple):
-    """A running broker, whose advertised port is not its own."""
+    """A running broker whose advertised port differs from its real one."""
 
     port: int
     clock: LaterClock
@@ -63,7 +63,7 @@ class Served(NamedTuple):
     async def converse(
         self, pause_ms: int, rounds: int, *connections: Sequence[Message], is_kept: bool = False
     ) -> None:
-        """Send the same requests in each round. `is_kept`: on one connection, else on new ones."""
+        """Send the same requests in each round, on one connection if `is_kept` and on new ones if not."""
 
         def talk(client: WireClient, requests: Sequence[Message]) -> None:
             for request in requests:

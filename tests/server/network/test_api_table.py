@@ -1,4 +1,4 @@
-"""The table of APIs: no API is served without a rule, and its rows fit the protocol."""
+"""The API table: every served API has an authorization rule, and the rows match the protocol."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from klamm.server.security.access import Check
 OPEN_TO_ALL = {
     apis.API_VERSIONS,
     apis.SASL_HANDSHAKE,
-    apis.CREATE_DELEGATION_TOKEN,  # the handlers check the rights to the owner of a token
+    apis.CREATE_DELEGATION_TOKEN,  # the handlers check the permissions on a token's owner
     apis.RENEW_DELEGATION_TOKEN,
     apis.EXPIRE_DELEGATION_TOKEN,
     apis.SASL_AUTHENTICATE,
     apis.DESCRIBE_CLUSTER,
     apis.DESCRIBE_DELEGATION_TOKEN,
 }
-"""What clients ask before they are known, and the addresses of the brokers."""
+"""The APIs without an ACL check in the table, such as those needed before authentication."""
 
 
 def rows() -> Iterator[tuple[int, Row]]:
@@ -45,7 +45,7 @@ def test_brokers_forward_what_the_protocol_lets_them(key: int) -> None:
 
 
 def has_field(message: type, path: str) -> bool:
-    """Whether the field exists in some served version."""
+    """Return whether the field exists in any served version."""
     name, _, rest = path.partition(".")
     field = next((field for field in message.__schema__.fields if field.name == name), None)  # type: ignore[attr-defined]
     return field is not None and (not rest or has_field(field.struct, rest))

@@ -37,7 +37,7 @@ def port_of(cluster: Cluster) -> int:
 
 
 def learned(client: WireClient) -> set[tuple[str, int]]:
-    """The addresses of brokers and coordinators in the responses to one client."""
+    """Return the broker and coordinator addresses in the responses to one client."""
     metadata = client.ask(MetadataRequest(topics=[]), 12, MetadataResponse)
     described = client.ask(
         DescribeClusterRequest(include_cluster_authorized_operations=False), 0, DescribeClusterResponse
@@ -51,7 +51,7 @@ def learned(client: WireClient) -> set[tuple[str, int]]:
 def test_each_client_learns_its_own_address(cluster: Cluster) -> None:
     port = port_of(cluster)
     clients = [WireClient(f"{host}:{port}") for host in HOSTS]
-    for _ in range(2):  # the second responses could come from what was kept for other clients
+    for _ in range(2):  # the second responses could come from a cache filled for other clients
         for host, client in zip(HOSTS, clients, strict=True):
             assert learned(client) == {(host, port)}
     for client in clients:
@@ -97,7 +97,7 @@ async def test_the_leader_in_a_fetch_response() -> None:
 
 
 def test_a_controller_listener() -> None:
-    """Admin clients with the addresses of controllers ask them with DescribeCluster alone (KIP-919)."""
+    """Admin clients that bootstrap from controllers use only DescribeCluster (KIP-919)."""
     port = free_port()
     request = DescribeClusterRequest(include_cluster_authorized_operations=False, endpoint_type=2)
     with (
@@ -109,7 +109,7 @@ def test_a_controller_listener() -> None:
 
 
 def test_other_listeners_have_their_address_for_all_clients() -> None:
-    """One with an entry in advertised.listeners, and one without an entry."""
+    """One listener has an entry in advertised.listeners, and the other does not."""
     fixed, open_to_all = free_port(), free_port()
     config = {
         "listeners": f"FIXED://0.0.0.0:{fixed},OPEN://0.0.0.0:{open_to_all}",
@@ -150,7 +150,7 @@ def test_forms_of_addresses() -> None:
 def test_a_port_mapping_of_a_container_keeps_the_registered_address() -> None:
     inside, gateway = ("172.17.0.2", 9092), frozenset({"172.17.0.1"})
     assert host_for(inside, ("172.17.0.1", 40000), gateway) is None
-    assert host_for(inside, ("172.17.0.2", 40000), gateway) is None  # without root
+    assert host_for(inside, ("172.17.0.2", 40000), gateway) is None  # a rootless container
     assert host_for(inside, ("172.17.0.3", 40000), gateway) == "172.17.0.2"  # another container
     assert host_for(("127.0.0.1", 9092), ("127.0.0.1", 40000), gateway) == "127.0.0.1"
     assert host_for(inside, ("172.17.0.1", 40000), None) == "172.17.0.2"  # a machine whose router connects

@@ -1,4 +1,4 @@
-"""Requests to a broker by its id: unknown, at one address, at another, closed."""
+"""Requests to a broker by id: when it is unknown, when its address changes, and after the channel is closed."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def test_a_connection_follows_its_broker() -> None:
 
 
 async def test_a_request_to_a_broker_that_has_restarted() -> None:
-    """Its former process has lost its power, and did not close the connection."""
+    """The broker's previous process lost power, and never closed the connection."""
     received = asyncio.Semaphore(0)
 
     async def say_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -216,7 +216,7 @@ async def test_a_closed_connection_leaves_nothing(reset: bool) -> None:
 async def test_reading_pauses_while_the_peer_does_not_read() -> None:
     """If a peer does not read its responses, its next requests stay in its socket, and others are served."""
     answer = frame(b"z" * 1_000_000)
-    # So large that one read event holds few of them, however many have come: those of one read are all served.
+    # The requests are large, so that one read event holds only a few. All requests in one read are served.
     request, total = frame(b"big" + bytes(SCRATCH_BYTES // 4)), 400
     server = FakeServer(lambda data: [answer] if data[:3] == b"big" else [frame(bytes(data))])
 
@@ -232,7 +232,7 @@ async def test_reading_pauses_while_the_peer_does_not_read() -> None:
             sending = asyncio.ensure_future(loop.sock_sendall(slow, request * total))
             await eventually(lambda: served() * len(answer) > WRITE_BUFFER_BYTES)
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
-            for _ in range(50):  # time enough for all requests, if they were read on
+            for _ in range(50):  # enough time to read all requests, if reading had not paused
                 writer.write(frame(b"quick"))
                 assert await reader.readexactly(9) == frame(b"quick")
             assert served() < total, "requests were served although their responses are not read"
@@ -380,7 +380,7 @@ async def test_an_error_in_serving_closes_the_connection_and_is_logged(caplog: p
 
 
 async def test_a_response_may_have_more_chunks_than_a_transport_accepts() -> None:
-    """uvloop closes a connection that gets more than 2^20 at once."""
+    """uvloop closes a connection that gets more than 2^20 chunks at once."""
     count = (1 << 20) + 10
     async with listening(FakeServer(lambda data: [b"ab"] * count)) as (_, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -489,7 +489,7 @@ async def test_closing_a_listener_does_not_wait_for_peers_that_do_not_read() -> 
 
 
 async def test_a_connection_made_after_the_close_is_refused() -> None:
-    """The transport of an accepted connection is created some turns of the event loop later."""
+    """An accepted connection's transport is created a few event loop iterations later."""
     made: list[Callable[[], asyncio.BaseProtocol]] = []
 
     class Late(TcpNetwork):

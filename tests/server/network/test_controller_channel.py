@@ -26,7 +26,7 @@ TIMEOUT_MS = 30_000
 
 
 class Peer:
-    """A controller that responds to heartbeats with `error_code`; None: does not respond."""
+    """A fake controller that answers heartbeats with `error_code`, or not at all if that is None."""
 
     def __init__(self) -> None:
         self.error_code: int | None = errors.NONE
@@ -48,7 +48,7 @@ class Peer:
 
 
 class Wire(asyncio.Transport):
-    """The client side of a connection. Responses arrive in the next turn of the event loop."""
+    """The client side of a connection. Responses arrive in the next event loop iteration."""
 
     def __init__(self, peer: Peer, protocol: asyncio.BufferedProtocol) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""A controller listener that is configured: it is opened, announced, and serves the controller's APIs alone."""
+"""A configured controller listener is opened and advertised, and serves only the controller's APIs."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def test_a_voter_that_is_told_no_is_told_the_leader(controller: tuple[str, str])
 
 
 def test_another_epoch_of_the_quorum_leaves_partitions_alone() -> None:
-    """The only voter leads again after a candidate with a later epoch. Its broker has been alive all the time."""
+    """The only voter is re-elected after seeing a candidate with a later epoch. Its broker stays alive throughout."""
     with running() as (cluster, address), WireClient(address) as candidate:
         cluster.create_topic("t")
         request = _vote()
@@ -173,7 +173,7 @@ def test_describe_cluster_0_knows_no_controllers(controller: tuple[str, str]) ->
 
 
 def quorum_address(servers: str) -> str:
-    """Where the only voter listens, as the quorum tells it."""
+    """Return the only voter's address, as DescribeQuorum reports it."""
     topic = DescribeQuorumRequest.TopicData(
         topic_name="__cluster_metadata", partitions=[DescribeQuorumRequest.TopicData.PartitionData(partition_index=0)]
     )

@@ -76,7 +76,7 @@ class Lab:
             reply.resolve(AllocateProducerIdsResponse(error_code=code, producer_id_start=start, producer_id_len=1000))
 
     def ask(self, handler: Any, version: int, request: Any) -> list[Any]:
-        """A list that will get the response."""
+        """Call a handler, and return a list that will receive the response."""
         context = RequestContext(request.__schema__.key, version, "me", "", "PLAINTEXT", 1)
         response, came = handler.handle(self.broker, context, request), []
         if isinstance(response, Generator):
@@ -101,7 +101,7 @@ def lab() -> Lab:
 
 
 def codes(came: list[Any]) -> dict[str, int]:
-    """The errors of the only response by topic."""
+    """Return the only response's error codes by topic."""
     (response,) = came
     found = [t if isinstance(t, metadata.Topic) else read(t) for t in response.topics]
     return {topic.name: topic.error_code for topic in found}

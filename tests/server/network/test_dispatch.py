@@ -120,7 +120,7 @@ class FakeController:
 
 
 class TestRequestsForTheController:
-    """CreateTopics on a broker whose process may have the active controller, and may lose it meanwhile."""
+    """CreateTopics on a broker whose process may host the active controller, and may lose it mid-request."""
 
     VERSION = 4
 

@@ -39,7 +39,7 @@ KAFKAS = [
     json.loads(line) for line in gzip.decompress((DATA / "error_responses.jsonl.gz").read_bytes()).decode().splitlines()
 ]
 WITH_MORE = {apis.LIST_PARTITION_REASSIGNMENTS, apis.DESCRIBE_USER_SCRAM_CREDENTIALS}
-"""Kafka adds results without an error, or without a name."""
+"""APIs for which Kafka adds results without an error or without a name."""
 
 
 @pytest.mark.parametrize("case", KAFKAS, ids=lambda case: f"{apis.APIS[case['api']].name} {case['version']}")
@@ -166,7 +166,7 @@ def codes(part: Any) -> Iterator[int]:
 
 
 def test_results_are_named_like_the_requested_things() -> None:
-    """By name, by number, within topics; other fields of a result are unknown."""
+    """Results echo names and numbers, also within topics. Their other fields have "no value" markers."""
     groups = DescribeGroupsRequest(groups=["a", "b"])
     assert [row.group_id for row in refused(route_of(apis.DESCRIBE_GROUPS), 5, groups).groups] == ["a", "b"]
     keys = FindCoordinatorRequest(key_type=0, coordinator_keys=["a"])
@@ -199,7 +199,7 @@ def test_an_error_without_a_field_closes_the_connection() -> None:
 
 
 def refused(api: Route, version: int, request: Message) -> Any:
-    """The response that the client reads."""
+    """Return the error response as the client decodes it."""
     received = api.request.decode(request.encode(version), version)
     return api.response.decode(error_response(api, version, ERROR, received).encode(version), version)
 

@@ -1,7 +1,7 @@
-"""Every served API in every version that is advertised: asked with defaults, with nonsense, and with cut bodies.
+"""Sends every advertised version of every API with default values, with nonsense, and with truncated bodies.
 
-Whatever comes in is answered in that version's form or the connection is closed; nothing hangs, nothing is logged as
-a fault of ours, and the broker serves on.
+Each request gets a response in that version's format, or the connection is closed. Nothing hangs, no internal error is
+logged, and the broker keeps serving.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
 BOTH = {"broker": apis.BROKER, "controller": apis.CONTROLLER}
-"""The kinds of listeners; a request of each API that a kind serves goes to it in every version."""
+"""The listener types. Each gets every version of every API that it serves."""
 KEYS = [(kind, api.key) for kind, listener in BOTH.items() for api in served_apis(listener)]
 CASES = [(kind, APIS[key].name, version) for kind, key in KEYS for version in range(APIS[key].low, APIS[key].high + 1)]
 CLOSED = {"DescribeAcls", "CreateAcls", "DeleteAcls"}
-"""Where enumerations that are 0 cannot be read."""
+"""The APIs that close the connection, because their default enum value 0 (UNKNOWN) is not accepted."""
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +56,7 @@ def servers(addresses: dict[str, str]) -> str:
 
 
 def sample(cls: type[Message], version: int) -> Message:
-    """A message with one element in each of its arrays, everything else at its default."""
+    """Return a message with one element in each array, and default values everywhere else."""
 
     def fill(struct_: object) -> object:
         for field in struct_.__schema__.fields:  # type: ignore[attr-defined]

@@ -1,6 +1,6 @@
-"""No request, however many elements it has, holds the event loop: every served API with an array is sent a long one.
+"""No request blocks the event loop, however many elements it has. Every served API with an array gets a long one.
 
-Requests are made from the schemas, so an API that is added later is covered.
+The requests are generated from the schemas, so APIs added later are covered too.
 """
 
 from __future__ import annotations
@@ -45,19 +45,22 @@ QUORUM = DescribeQuorumRequest.TopicData(
 )
 ELEMENTS = 20_000
 LIMIT_MS = 40
-"""Here each step is a turn of its own, of 0.2 ms or so. A loop over all elements takes up to 20 ms on a busy machine, a
-request that is decoded, handled and encoded in one go 100 ms and more."""
+"""Here each step runs in its own event loop iteration and takes about 0.2 ms.
+
+A loop over all elements takes up to 20 ms on a busy machine, and a request decoded, handled and encoded in one go takes
+100 ms or more.
+"""
 VALUES = {
     "acks": 1, "resource_type": 2, "num_partitions": -1, "replication_factor": -1, "validate_only": True,
     "allow_auto_topic_creation": False,
     "timeout_ms": 20_000, "upgrade_type": 1, "count": 2, "endpoint_type": 1, "pattern_type": 3, "operation": 3,
     "permission_type": 3, "pattern_type_filter": 3, "resource_type_filter": 2, "session_timeout_ms": 10_000,
 }  # fmt: skip
-"""What passes the first checks, by the fields' names."""
+"""Values that pass the handlers' initial validation, by field name."""
 
 
 def arrays(struct_: type[Struct], version: int) -> Iterator[tuple[str, ...]]:
-    """The arrays of a message, each as the names of fields that lead to it."""
+    """Yield the path of field names to each array in a message."""
     for field in struct_.__schema__.fields:
         if field.exists_in(version) and field.array:
             yield (field.name,)
@@ -66,7 +69,7 @@ def arrays(struct_: type[Struct], version: int) -> Iterator[tuple[str, ...]]:
 
 
 def filled(struct_: type[Struct], version: int, path: tuple[str, ...], number: int = 0) -> Any:
-    """One element in each array, but many in that at `path`: half of them are alike."""
+    """Return a message with one element in each array but many at `path`, half of which are duplicates."""
     made = struct_()
     for field in struct_.__schema__.fields:
         if not field.exists_in(version) or field.tag >= 0:
@@ -90,7 +93,7 @@ def element(field: Field, version: int, path: tuple[str, ...], number: int) -> A
 
 
 def is_alike(key: int) -> bool:
-    """Whether a controller's listener serves an API as a broker's does."""
+    """Return whether a controller listener serves an API in the same way as a broker listener."""
     on_broker, on_controller = find_route(key, apis.BROKER), find_route(key, apis.CONTROLLER)
     return on_broker is not None and on_controller is not None and on_broker.handle is on_controller.handle
 
@@ -106,7 +109,7 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def addresses() -> Iterator[dict[int, str]]:
-    """The listeners of a node on asyncio's own loop, which can be watched, by their kind."""
+    """A node's listener addresses by type. The node runs on asyncio's own loop, which can be monitored."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(event_loop, "new_event_loop", asyncio.new_event_loop)
         patch.setattr(steps, "MS_PER_TURN", 0)
@@ -119,7 +122,7 @@ def addresses() -> Iterator[dict[int, str]]:
 
 
 def frame(route: Route, request: Message) -> bytes:
-    """A request as it is sent, size included."""
+    """Encode a request, including its size prefix."""
     api = route.api
     header = RequestHeader(request_api_key=api.key, request_api_version=api.high, correlation_id=1, client_id="x")
     data = header.encode(api.request_header_version(api.high)) + request.encode(api.high)
@@ -127,7 +130,7 @@ def frame(route: Route, request: Message) -> bytes:
 
 
 def ask(address: str, data: bytes) -> int:
-    """The size of the response; 0 when the connection is closed instead."""
+    """Send a request, and return the response size or 0 if the connection is closed."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=60) as client:
         client.sendall(data)
@@ -153,7 +156,8 @@ def test_it_holds_nobody_up(addresses: dict[int, str], kind: int, key: int, path
     short, long = (frame(route, filled(route.request, route.api.high, way)) for way in ((), path))
     warm_up(route)
     ask(addresses[kind], short)
-    for is_last in (False, False, True):  # a step that is too long is so each time; other processes disturb one of them
+    # Retry: a step that is really too long fails every time, while other processes disturb only one run.
+    for is_last in (False, False, True):
         try:
             with LoopWatchdog(limit_ms=LIMIT_MS):
                 ask(addresses[kind], long)
@@ -164,11 +168,11 @@ def test_it_holds_nobody_up(addresses: dict[int, str], kind: int, key: int, path
 
 
 def test_others_are_served_meanwhile() -> None:
-    """How often another client gets a response while one waits for that to a long request."""
+    """Counts the responses that another client gets while a long request is being served."""
     names = DescribeGroupsRequest(groups=[f"g{i}" for i in range(50_000)])
     route = find_route(apis.DESCRIBE_GROUPS, apis.BROKER)
     assert route is not None
-    with Cluster(process=True) as cluster:  # in this process, the client would often wait for Python's lock
+    with Cluster(process=True) as cluster:  # in this process, the client would often wait for the GIL
         host, _, port = cluster.bootstrap_servers.rpartition(":")
         with socket.create_connection((host, int(port)), timeout=60) as client, WireClient(f"{host}:{port}") as other:
             client.sendall(frame(route, names))
@@ -183,7 +187,7 @@ def test_others_are_served_meanwhile() -> None:
 
 @pytest.mark.soak
 def test_thousands_of_topics_are_created_and_deleted(addresses: dict[int, str]) -> None:
-    """For real: their records are a transaction, their files are made in turns."""
+    """The topics are really created: their records form one transaction, and their files are created in steps."""
     row = CreateTopicsRequest.CreatableTopic
     names = [f"many{i}" for i in range(2000)]
     topics = [row(name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]) for name in names]

@@ -13,7 +13,7 @@ LIMIT, LARGEST = 4_000_000, 2_000_000
 
 
 class Peer:
-    """Sends `size` bytes, but stops forever after `stops_at`. Reads like a connection unless it is paused."""
+    """Sends `size` bytes, but stalls forever after `stops_at`. It reads like a connection unless it is paused."""
 
     def __init__(self, memory: RequestMemory, size: int, stops_at: int) -> None:
         self.memory, self.size, self.stops_at = memory, size, stops_at

@@ -86,7 +86,7 @@ async def test_brokers_on_other_machines_get_the_name_of_this_one(monkeypatch: p
     [("one.example.com", True, "one.example.com"), ("localhost", True, "one"), ("one", False, "localhost")],
 )
 async def test_a_first_controller_on_all_interfaces_registers_its_machine(monkeypatch, canonical, resolves, expected):
-    """Nodes that join later dial the voter's address, and replicate from the broker's."""
+    """Nodes that join later connect to the voter's address, and replicate from the broker's address."""
     real = socket.getaddrinfo
 
     def getaddrinfo(host, *more, **named):
@@ -140,7 +140,7 @@ async def connect(port: int) -> Client:
 
 
 async def served(port: int, count: int) -> list[Client]:
-    """The new connections that are not refused."""
+    """Open `count` connections, and return those that are not rejected."""
     clients = [await connect(port) for _ in range(count)]
     return [client for client in clients if await client.is_served() or client.writer.close()]
 

@@ -1,4 +1,4 @@
-"""Observers see decoded requests and responses, and only requests that a policy concerns lose the shortcut."""
+"""Observers see decoded requests and responses, and only requests that a policy applies to leave the fast path."""
 
 import pytest
 
@@ -39,7 +39,7 @@ async def served():
 
 @pytest.fixture
 def calls(monkeypatch):
-    """The APIs of the requests that have not taken the shortcut."""
+    """The API keys of the requests that have not taken the fast path."""
     keys, call = [], Dispatcher._call
 
     def counted(self, connection, header, *rest):

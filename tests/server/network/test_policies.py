@@ -117,7 +117,7 @@ def results(response: Any) -> dict[str, int]:
 
 
 class Rules:
-    """An authorizer that refuses what is in `refuses`: operations on a name, or on every resource (None)."""
+    """An authorizer that denies the (operation, name) pairs in `refuses`. A name of None matches every resource."""
 
     def __init__(self, *refuses: tuple[Operation, str | None]) -> None:
         self._refuses = set(refuses)
@@ -173,7 +173,7 @@ class TestAuthorization:
         ],
     )  # fmt: skip
     async def test_a_change_needs_its_own_operation(self, key: int, needed: Operation) -> None:
-        """No other one suffices, and no other one is needed."""
+        """No other operation suffices, and no other is needed."""
         version = APIS[key].high
         request = sample(find_route(key, apis.BROKER).request, version)
         if key == apis.CREATE_ACLS:
@@ -194,7 +194,7 @@ class TestAuthorization:
         )
 
     async def test_fields_of_other_versions_are_not_checked(self) -> None:
-        """They have their default, an empty name."""
+        """Such fields have their default value, an empty name."""
         self.refuse((Operation.DESCRIBE, ""))
         response = await self.client.ask(FindCoordinatorRequest(coordinator_keys=["g"]), 4)
         assert not set(codes(response)) & DENIED
@@ -327,7 +327,7 @@ class TestAuthorization:
         assert {row.resource_name: row.error_code for row in response.responses} == {"open": 0, "secret": 29, "": 31}
 
     async def test_only_allowed_operations_are_shown(self) -> None:
-        """As bits; the cached form of a topic has all of them."""
+        """The operations are a bit mask, and the cached encoding of a topic has all bits set."""
         metadata = MetadataRequest(
             topics=None, include_topic_authorized_operations=True, include_cluster_authorized_operations=True
         )
@@ -359,7 +359,7 @@ class TestAuthorization:
         assert (await self.client.ask(request, 3)).error_code == errors.CLUSTER_AUTHORIZATION_FAILED
 
     async def test_every_api_is_protected(self) -> None:
-        """In every version, with one element in each array."""
+        """This checks every version, with one element in each array."""
         listing = {apis.LIST_GROUPS, apis.LIST_TRANSACTIONS}
         self.refuse(*((operation, None) for operation in Operation))
         for api in served_apis(apis.BROKER):

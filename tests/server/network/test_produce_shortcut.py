@@ -1,4 +1,4 @@
-"""What Produce costs, and when its native shortcut must step aside. `tests/sim/shortcut.py` compares it with Python."""
+"""The cost of Produce, and when the native path must decline. `tests/sim/shortcut.py` compares it with Python."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def request(served, partitions=1, codec=0, size=100, **producer) -> ProduceReque
 
 
 async def bytecodes(served, version, partitions=1, codec=0, has_id=False) -> int:
-    """Those of a request once the caches are warm."""
+    """Return the bytecode count of a request once the caches are warm."""
     peer, meter, producer_id = Peer(served), Meter(), next(_producer_ids)
     for sequence in range(4):
         producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence} if has_id else {}
@@ -60,7 +60,7 @@ BOUNDS = {
     (13, 1, compression.SNAPPY, True): (450, 2200),
     (13, 1, compression.NONE, False): (195, 1700),
 }
-"""Version, partitions, codec, with a producer id -> a little more than the bytecodes with native code and without."""
+"""Bytecode limits with and without native code, by (version, partitions, codec, has a producer id)."""
 
 
 @counted_here
@@ -117,7 +117,7 @@ async def test_a_long_pipeline_leaves_time_for_others(monkeypatch) -> None:
 
 
 async def test_a_client_that_does_not_read_gets_its_responses_in_order(tmp_path) -> None:
-    """The socket is full long before the end, so that responses are sent in part, and wait in the transport."""
+    """The socket fills long before the end, so responses are partly sent and wait in the transport."""
     total = 12_000
     async with plain_node(tmp_path / "data") as served:
         await served.create("t", 12)

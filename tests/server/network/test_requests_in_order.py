@@ -67,7 +67,7 @@ def test_the_end_of_a_log_does_not_go_back_after_a_waiting_fetch() -> None:
         with WireClient(cluster.bootstrap_servers) as client, WireClient(cluster.bootstrap_servers) as other:
             for offset in range(3):
                 fetched, listed = client.send(fetch(offset, wait_ms=60_000), 12), client.send(END, 6)
-                for _ in range(2):  # the broker has read both requests after these turns
+                for _ in range(2):  # after these round trips, the broker has read both requests
                     assert other.ask(END, 6, ListOffsetsResponse).topics[0].partitions[0].offset == offset
                 other.ask(produce(1), 9, ProduceResponse)
                 assert (

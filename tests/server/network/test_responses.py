@@ -1,4 +1,4 @@
-"""Responses of any size: the bytes that the codec gives, in few chunks, and an error for what cannot be sent."""
+"""Responses of any size are encoded to the codec's bytes in few chunks, or become an error if they cannot be sent."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def described(count: int, state: str = "Dead") -> DescribeGroupsResponse:
 
 
 def body(chunks: Any) -> bytes:
-    """Behind the frame's size and the header of a flexible version."""
+    """Return the response body, without the size prefix and the flexible-version header."""
     data = b"".join(chunks)
     assert int.from_bytes(data[:4]) == len(data) - 4
     return data[9:]

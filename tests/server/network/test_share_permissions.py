@@ -41,7 +41,7 @@ async def alter(client: Client) -> Any:
 
 
 async def described(client: Client, topics: Any = None) -> dict[str, int]:
-    """The error codes of partition 0."""
+    """Return the error codes of partition 0 by topic."""
     groups = [DescribedGroup(group_id="g", topics=topics)]
     (group,) = (await client.ask(DescribeShareGroupOffsetsRequest(groups=groups), 1)).groups
     return {topic.topic_name: topic.partitions[0].error_code for topic in group.topics}

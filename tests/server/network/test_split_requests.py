@@ -1,4 +1,4 @@
-"""Requests that are cut: the handler sees a few elements at a time, the client one response."""
+"""Split requests: the handler sees a few elements at a time, and the client gets one response."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from klamm.server.network.split_requests import ELEMENTS_PER_STEP, handle_in_por
 
 
 class Handler:
-    """In place of that of an API; notes what it is given."""
+    """Replaces an API's handler, and records the requests that it gets."""
 
     def __init__(self, key: int, respond: Any) -> None:
         route = find_route(key, apis.BROKER)

@@ -21,7 +21,7 @@ MISSING_INTERNAL = 3
 
 
 async def join(client: Client, of: Topology) -> Any:
-    """The response to a new member, once the coordinator has read its partition."""
+    """Return the response to a new member, once the coordinator has loaded its partition."""
     await client.ask(FindCoordinatorRequest(key="g", key_type=0), 3)
     request = StreamsGroupHeartbeatRequest(
         group_id="g", member_id="a", member_epoch=0, endpoint_information_epoch=-1, rebalance_timeout_ms=1000,

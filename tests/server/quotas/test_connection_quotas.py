@@ -26,7 +26,7 @@ class Address(str):
 
 
 class FakeDoor:
-    """Stores the last calls."""
+    """A fake `Acceptor` that records the last calls."""
 
     def __init__(self) -> None:
         self.is_paused = False
@@ -43,7 +43,7 @@ class FakeDoor:
 
 
 def quotas_of(limits: Limits, clock: FakeClock | None = None) -> tuple[ConnectionQuotas, FakeDoor, FakeDoor]:
-    """With a listener for clients and one for brokers."""
+    """Return quotas with one client listener and one inter-broker listener."""
     quotas = ConnectionQuotas(clock or FakeClock(), limits, inter_broker="INTERNAL")
     clients, brokers = FakeDoor(), FakeDoor()
     quotas.add("CLIENTS", clients)

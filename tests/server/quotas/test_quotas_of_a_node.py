@@ -17,7 +17,7 @@ Entry = AlterClientQuotasRequest.EntryData
 
 
 async def use(node: ServedNode, key: str) -> Any:
-    """Something that the quota counts; the response."""
+    """Send a request that counts against the quota, and return the response."""
     topic_id = (await node.ask(MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")]))).topics[0]
     if key == "producer_byte_rate":
         return await node.produce("t", bytes(5000))

@@ -1,6 +1,6 @@
 """Brokers in one event loop that replicate over real connections, with a fake controller.
 
-No quorum and no metadata log: the metadata is what a test says with records, and AlterPartition is answered by `Lab`.
+There is no quorum and no metadata log. Tests publish metadata records directly, and `Lab` answers AlterPartition.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def batch(count: int = 1, size: int = 20, first: int = 0) -> bytes:
 
 
 class LabBroker:
-    """One broker: logs, replicas and a listener. `stop` and `start` again keep what is on the disk."""
+    """One broker with logs, replicas and a listener. Its disk survives `stop` and `start`."""
 
     def __init__(self, lab: Lab, node_id: int, rack: str | None, settings: dict[str, str]) -> None:
         self.lab, self.node_id, self.rack = lab, node_id, rack
@@ -135,7 +135,7 @@ class LabBroker:
                 self.log_dirs.release()
 
     def _assign(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
-        """AssignReplicasToDirs, in a turn of its own."""
+        """Simulate AssignReplicasToDirs in a later event loop iteration."""
         asyncio.get_running_loop().call_soon(self.lab.assign, self.node_id, index, directory_id)
 
     def log(self, index: int = 0) -> PartitionLog:

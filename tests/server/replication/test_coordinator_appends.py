@@ -1,4 +1,4 @@
-"""Followers get what coordinators append at once, and not with the end of their waiting fetch."""
+"""Followers get a coordinator's appends immediately, not when their waiting fetch times out."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def committed(partition: LocalCoordinatorPartition, offset: int) -> None:
 
 
 async def test_an_append_without_a_request(lab: Lab) -> None:
-    """Such as that of a timer, or after the response of another broker."""
+    """Such an append comes from a timer, or follows another broker's response."""
     partition = await started(lab)
     for offset in range(1, 4):
         partition.append(batch())

@@ -1,4 +1,4 @@
-"""Cordoned log directories get no new partitions (KIP-1066). They are set at the start or live, and reported."""
+"""Cordoned log directories get no new partitions (KIP-1066). They are set statically or dynamically, and reported."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def cordoning(node: Node, paths: str) -> IncrementalAlterConfigsRequest:
 
 
 async def cordon(node: Node, paths: str) -> None:
-    """Returns when the metadata has it."""
+    """Cordon directories, and wait until the metadata has the change."""
     answer = await decided(node, cordoning(node, paths))
     assert isinstance(answer, IncrementalAlterConfigsResponse) and answer.responses[0].error_code == errors.NONE
     wanted = {node.log_dirs.directory_ids[path] for path in DIRS if path in paths or paths == "*"}

@@ -43,7 +43,7 @@ def test_a_log_without_epochs_is_trusted_up_to_its_high_watermark() -> None:
         # The leader does not know the follower's last epoch, but the one before.
         ([(1, 0), (3, 10)], 20, (1, 14), Truncation(10, True)),
         ([(1, 0), (3, 10)], 20, (1, 5), Truncation(5, True)),
-        # The leader returns an epoch that the follower never had: back to the end of the older one, and fetch again.
+        # The leader returns an epoch that the follower never had: truncate to the previous epoch's end and fetch again.
         ([(1, 0), (3, 10)], 20, (2, 30), Truncation(10, False)),
         ([(1, 0), (3, 10)], 20, (2, 5), Truncation(10, False)),
         # Below all known epochs: they begin at 10, and so do the records that the leader cannot have.

@@ -20,7 +20,7 @@ def nobody(_: int, __: int | None) -> bool:
 
 
 def leader(*isr: int, replicas: tuple[int, ...] = (1, 2, 3), end: int = END) -> Replication:
-    """Broker 1 at time 0 of its first epoch."""
+    """Return broker 1's replication state at time 0 of its first leader epoch."""
     replication = Replication(1, LAG_MS)
     assert replication.lead(replicas, isr or replicas, 5, 7, end, 0)
     return replication

@@ -1,4 +1,4 @@
-"""Batches with a long check are checked on a thread, and appended in the order of arrival."""
+"""Batches that are slow to validate are validated on a thread, and appended in arrival order."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ class Served:
         self.wakes += 1
 
     def large(self, size: int = 3_000_000, **fields: Any) -> bytes:
-        """A few kilobytes that decompress to `size`."""
+        """Return a batch of a few kilobytes that decompresses to `size` bytes."""
         return bytes(self.lab.batch(1, size=size, compression=1, **fields))
 
     def send(self, batch: bytes | memoryview, acks: int = 1) -> Any:
-        """The outcome of a Produce request: an empty list while it waits, then its response or error."""
+        """Send a Produce request. Return a list that is empty while it waits, and then holds its response or error."""
         view = memoryview(bytearray(batch))
         asked = ProduceRequest.TopicProduceData.PartitionProduceData(index=0, records=view)
         topic = ProduceRequest.TopicProduceData(name="t", partition_data=[asked])
@@ -59,7 +59,7 @@ class Served:
         if isinstance(response, Generator):
             response = do_at_once(response)
         if len(batch) < LARGE_WRITE_BYTES:
-            view[:] = bytes(len(view))  # the buffer takes the next request
+            view[:] = bytes(len(view))  # simulate the buffer being reused for the next request
         if not isinstance(response, Reply):
             return [response]
         found: list[Any] = []
@@ -91,7 +91,7 @@ def test_batches_are_appended_in_order() -> None:
     served.thread.run_all()
     assert [result(one).base_offset for one in [*large, behind]] == [1, 2, 4, 5]
     assert [batch.count for batch in served.stored] == [1, 1, 2, 1, 1]
-    assert result(served.send(served.lab.batch(1))).base_offset == 6  # at once again
+    assert result(served.send(served.lab.batch(1))).base_offset == 6  # appended immediately again
 
 
 def test_sequences_are_checked_after_a_large_batch() -> None:

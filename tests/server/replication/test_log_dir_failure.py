@@ -193,7 +193,7 @@ async def test_a_directory_failure_that_cannot_be_reported(monkeypatch: Any) -> 
 
 
 async def test_a_start_is_interrupted_during_recovery(tmp_path: Path, monkeypatch: Any) -> None:
-    """Ctrl-C in a long recovery: the current logs are completed, no others are started, and none is marked as clean."""
+    """On Ctrl-C in a long recovery, the current logs are completed, no others are started, and none is marked clean."""
 
     def make() -> Node:
         settings = {"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": str(tmp_path / "data")}

@@ -14,7 +14,7 @@ from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
 
 PARTITIONS = 3000
 LIMIT_MS = 60
-"""Several times the limit for a turn, and a small part of the time for all partitions."""
+"""Several times the budget of one event loop iteration, but a small part of the time for all partitions."""
 
 pytestmark = pytest.mark.asyncio(loop_factories=["asyncio"])
 

@@ -1,6 +1,6 @@
-"""Many readers at random offsets while the log is written, rolled and deleted: every byte must be correct.
+"""Many readers fetch at random offsets while the log is written, rolled and deleted. Every byte must be correct.
 
-What a record holds follows from its offset, so that each reader can check what it gets by itself.
+A record's content is derived from its offset, so each reader can verify what it gets.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ EARLIEST = -2
 
 
 def value_of(offset: int) -> bytes:
-    """The value of the record at an offset: 100 to about 3,000 bytes."""
+    """Return the value of the record at an offset, which has 100 to about 3,000 bytes."""
     digest = blake2b(b"%d" % offset, digest_size=32).digest()
     return digest * (4 + digest[0] % 90)
 
 
 class Shared:
-    """Shared by the threads."""
+    """The state that the threads share."""
 
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
@@ -61,7 +61,7 @@ class Shared:
 
 
 def write(shared: Shared, client: WireClient) -> None:
-    """Batches of random length until the readers are done."""
+    """Produce batches of random length until the readers are done."""
     chance = random.Random(1)
     data = ProduceRequest.TopicProduceData
     while not shared.is_over.is_set():
@@ -77,7 +77,7 @@ def write(shared: Shared, client: WireClient) -> None:
 
 
 def delete(shared: Shared, client: WireClient) -> None:
-    """Advances the log start from time to time."""
+    """Advance the log start offset from time to time."""
     topic = DeleteRecordsRequest.DeleteRecordsTopic
     while not shared.is_over.wait(0.1):
         start = shared.end - 400
@@ -96,7 +96,7 @@ def log_start(client: WireClient) -> int:
 
 
 def read(shared: Shared, client: WireClient, seed: int) -> None:
-    """Fetches from random offsets, including below the log start and at the end."""
+    """Fetch from random offsets, including below the log start and at the log end."""
     chance = random.Random(seed)
     topic = FetchRequest.FetchTopic
     for _ in range(FETCHES):

@@ -10,7 +10,7 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
 SMALL = 250
-"""Requests in flight; each of them once ended within the end of the one before it."""
+"""The number of requests in flight. Completing them recursively would overflow the stack."""
 Topic = ProduceRequest.TopicProduceData
 
 

@@ -25,9 +25,9 @@ pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 
 async def stopped(disk: Any) -> tuple[list[int], list[int]]:
-    """A node with a record in each of four partitions, stopped; which of them were in which directory.
+    """Run a node with a record in each of four partitions and stop it. Return the partitions in each directory.
 
-    The next start accepts the loss of records.
+    The next startup accepts the loss of records.
     """
     node = await start(disk)
     await create(node, "t", 4)
@@ -41,7 +41,7 @@ async def stopped(disk: Any) -> tuple[list[int], list[int]]:
 
 
 async def serves(node: Node, kept: list[int], lost: list[int]) -> None:
-    """All partitions have a leader, and only the lost ones are empty."""
+    """Check that all partitions have a leader, and that only the lost ones are empty."""
     await eventually(lambda: all(partition(node, "t", n).has_leader for n in range(4)))
     await eventually(lambda: len(node.broker.replicas.followed) == 0)
     assert [append(node, n) for n in kept] == [1] * len(kept)

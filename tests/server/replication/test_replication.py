@@ -376,7 +376,7 @@ async def test_more_records_than_a_fetch_returns(lab: Lab) -> None:
 
 
 async def test_a_leader_limits_what_followers_fetch(lab: Lab) -> None:
-    """`fetch.max.bytes` of the leader; a follower that wants more bytes at least does not wait for them."""
+    """The leader applies `fetch.max.bytes`. A follower with a larger `min_bytes` does not wait for more."""
     await lab.start(
         2, replica_fetch_min_bytes="1000000", replica_fetch_wait_max_ms="20000", replica_lag_time_max_ms="30000"
     )
@@ -492,7 +492,7 @@ async def test_a_follower_checks_the_epoch_before_leadership(lab: Lab) -> None:
         assert refused.value.code == code
     assert lab[1].broker.replicas.at_epoch(TOPIC, 0, 0).leader_epoch == 0
     data = await lab[2].fetched(0, version=10)
-    assert data.aborted_transactions is None  # it is here, and cannot be read
+    assert data.aborted_transactions is None  # the replica exists here, but cannot be read
 
 
 async def test_a_consumer_is_directed_to_its_rack(lab: Lab) -> None:

@@ -53,7 +53,7 @@ class Channels:
         return self.partitions.ask(name, producer, ("t", index), by)
 
     def next(self) -> AddPartitionsToTxnRequest:
-        """The request that is on its way; there is one at a time."""
+        """Return the request in flight. There is only one at a time."""
         self.clock.advance(0)
         assert len(self.sent) == 1
         return self.sent[0][0]

@@ -26,7 +26,7 @@ ABORTABLE, ADDS = 11, 12
 
 
 class Coordinator:
-    """Keeps what the leader asks until the test responds."""
+    """Records the leader's queries until the test responds to them."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Any, Operation, Reply[int]]] = []
@@ -52,7 +52,7 @@ async def lab() -> AsyncIterator[Lab]:
 
 
 async def started(lab: Lab, **settings: str) -> Coordinator:
-    """One broker whose requests to coordinators the test responds to."""
+    """Start one broker whose coordinator requests the test answers."""
     await lab.start(1, **settings)
     lab.create([1])
     coordinator = Coordinator()
@@ -103,7 +103,7 @@ def end(lab: Lab, producer: int = 5, epoch: int = 0) -> None:
 
 
 def values(lab: Lab) -> list[bytes | None]:
-    """All data in the log."""
+    """Return all values in the log."""
     data = lab[1].log().read(0, 1 << 20, copied=True).data
     return [r.value for b in records.batches(data) if not b.is_control for r in records.iter_records(b)]
 

@@ -1,4 +1,4 @@
-"""Decisions by access rules."""
+"""Authorization decisions from ACLs."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_java_writes_ipv6_addresses_in_full() -> None:
 
 
 def test_changed_rules_are_applied_one_by_one() -> None:
-    """A new index of thousands of rules would hold up the event loop."""
+    """Rebuilding the index for thousands of ACLs would block the event loop."""
     rules = {
         number.to_bytes(16, "big"): acl(f"t{number}", ALL, pattern=LITERAL if number % 2 else PREFIXED)
         for number in range(1000)
@@ -148,7 +148,7 @@ def test_changed_rules_are_applied_one_by_one() -> None:
 
 
 def test_decisions_follow_each_change_of_the_rules() -> None:
-    """One authorizer, whose caches are warm, against Kafka's documented rules applied to all ACLs each time."""
+    """Compares an authorizer with warm caches against Kafka's documented rules, applied to all ACLs each time."""
     chance, current = random.Random(1), {}
     kinds, names = (ResourceType.TOPIC, ResourceType.GROUP), ("a", "ab", "abc", "b")
     authorizer = StandardAuthorizer(lambda: current, ())

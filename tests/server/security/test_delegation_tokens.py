@@ -48,7 +48,7 @@ async def test_a_token_replaces_the_password_until_it_expires() -> None:
         assert token.max_timestamp_ms - token.issue_timestamp_ms == 7 * 24 * HOUR
         holder = Client(node, login(token))
         assert (await holder.ask(MetadataRequest(topics=[]))).cluster_id
-        # Nobody makes a token live longer with the token itself.
+        # A token cannot be used to extend its own lifetime.
         for request in (
             create(),
             RenewDelegationTokenRequest(hmac=token.hmac, renew_period_ms=-1),

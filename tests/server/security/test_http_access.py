@@ -1,4 +1,4 @@
-"""HTTP services behind the users, certificates and access rules of the Kafka listener."""
+"""HTTP services are secured by the users, certificates and ACLs of the Kafka listener."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_users_of_every_mechanism() -> None:
 
 
 async def test_rules_for_the_host_of_a_client() -> None:
-    """A socket for IPv6 has an IPv4 address in another form."""
+    """An IPv6 socket reports an IPv4 address in mapped form."""
     hosts: list[str] = []
 
     def refused(context: Any, operation: Any, resources: Any) -> Any:
@@ -123,7 +123,7 @@ async def test_rules_decide_what_a_user_may_do() -> None:
 async def test_https_with_the_certificates_of_the_listener(
     tmp_path: Path, auth: str, rules: str, expected: tuple[int, int]
 ) -> None:
-    """`expected`: the status with a certificate and without one. The listener refuses it if no rule applies."""
+    """`expected` holds the status with and without a certificate. A certificate that no rule matches is rejected."""
     files = certificates(tmp_path, "127.0.0.1", "alice")
     settings = {
         "listeners": "SSL://127.0.0.1:0",

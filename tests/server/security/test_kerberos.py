@@ -37,7 +37,7 @@ def realm() -> Iterator[Any]:
 
 
 class Ticket:
-    """The login of a client: what SaslLogin is for passwords."""
+    """A client's Kerberos login, the counterpart of SaslLogin for passwords."""
 
     def __init__(self, service: str = "kafka@localhost", layer: int = 1) -> None:
         self._service, self._layer = service, layer
@@ -74,7 +74,7 @@ def settings(realm: Any, principal: str = SERVICE, **more: str) -> dict[str, str
 
 
 async def user_of(client: Client) -> str:
-    """The principal that the broker gives a client."""
+    """Return the principal that the broker assigns to a client."""
     response = await client.ask(CreateDelegationTokenRequest(renewers=[], max_lifetime_ms=-1))
     assert response.error_code == 0
     return str(response.principal_name)

@@ -30,7 +30,7 @@ class Running:
         self.node, self.credentials, self.port = node, credentials, port
 
     async def alter(self, changes):
-        """The error code and its text, when the broker has the change."""
+        """Change settings, and return the error code and message once the broker has applied the change."""
         texts = {name: None if value is None else str(value) for name, value in changes.items()}
 
         def send():
@@ -81,7 +81,7 @@ async def test_new_connections_use_changed_stores(credentials, tmp_path, caplog)
     async with running(credentials, disk=disk) as broker:
         assert await broker.names(APP, only_other) == [REFUSED, "CN=stranger,O=Good"]
     trusted.unlink()
-    async with running(credentials, disk=disk) as broker:  # or the setting could never be deleted
+    async with running(credentials, disk=disk) as broker:  # otherwise the setting could never be deleted
         assert "the dynamic ones are not valid" in caplog.text
         assert await broker.alter({TRUST_STORE: None, KEY_STORE: None}) == (0, "")
         assert await broker.names(APP, STRANGER) == ["CN=app,O=Good", REFUSED]

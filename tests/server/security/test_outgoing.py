@@ -48,7 +48,7 @@ def config_with(mechanism, settings, environ=(), voter=1):
 
 
 async def own_names(config, count=1):
-    """The names that a node has on its own listener, in several connections."""
+    """Return the principals that a node gets on its own listener, over several connections."""
     node, names = Node(config, disk=MemoryDisk()), []
     await node.start()
     try:
@@ -64,7 +64,7 @@ async def own_names(config, count=1):
 
 @pytest.fixture
 def issuer(credentials):
-    """Its URL, and the credentials and the form of each request for a token."""
+    """Run a token issuer. Yield its URL, and the credentials and form of each token request."""
     requests = []
 
     class Handler(BaseHTTPRequestHandler):

@@ -1,4 +1,4 @@
-"""Records of the REST API and the console meet the ACLs and quotas of their user's Kafka requests."""
+"""Records sent through the REST API and the console are subject to the user's Kafka ACLs and quotas."""
 
 import asyncio
 import json
@@ -36,7 +36,7 @@ WRITES = {
 
 @asynccontextmanager
 async def protected(**settings):
-    """With PLAINTEXT between brokers, before the listener for clients; the topic `t` has a record."""
+    """Run a secured node with a PLAINTEXT inter-broker listener before the client listener, and a record in `t`."""
     rules = {
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "super.users": "User:admin;User:ANONYMOUS",
@@ -105,7 +105,7 @@ async def test_the_console_has_the_rights_of_the_registry():
 
 @asynccontextmanager
 async def opened(node, target, user, until):
-    """The reader of a response that has come up to the bytes `until`."""
+    """Send a request, and return the reader once the response has arrived up to the bytes `until`."""
     reader, writer = await asyncio.open_connection("127.0.0.1", int(node.addresses["rest"].rpartition(":")[2]))
     writer.write(f"GET {target} HTTP/1.1\r\nhost: localhost\r\nauthorization: {user['authorization']}\r\n\r\n".encode())
     try:

@@ -1,4 +1,4 @@
-"""The table of compat/features/security/restrictions.py, which Kafka passes, with a node in this process."""
+"""Runs the table in compat/features/security/restrictions.py, which Kafka passes, against an in-process node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that lose a right while they use it."""
+"""Clients that lose a permission while they are using it."""
 
 from __future__ import annotations
 

@@ -224,7 +224,7 @@ def test_signed_tokens(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None
         usual = {"sub": "alice", "iat": now_s, "exp": now_s + 60, "aud": "kafka", "iss": "issuer"}
         return jwt.encode({**usual, **claims}, keys[key], "ES256", {"kid": kid})
 
-    # Its algorithm does not fit the key: others that wait for the keys are served all the same.
+    # This token's algorithm does not match the key. Other clients that wait for the keys must still be served.
     unfitting = urlsafe_b64encode(b'{"alg":"EdDSA","kid":"1"}').decode().rstrip("=") + ".e30.eHg"
     before = OAuthBearerExchange(validate).respond(message(unfitting))
     first = OAuthBearerExchange(validate)

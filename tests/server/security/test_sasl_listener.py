@@ -126,7 +126,7 @@ async def test_a_client_logs_in_again_before_its_session_ends() -> None:
 
 
 async def test_a_short_session() -> None:
-    """Clients log in again at about 90 % of the time, here within a second after the first time."""
+    """Clients re-authenticate after about 90 % of the session, here within a second of the first login."""
     async with broker(**{"connections.max.reauth.ms": "900"}) as node:
         client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
         await client.ask(MetadataRequest(topics=[]))

@@ -1,4 +1,4 @@
-"""Properties, JAAS, PEM and key sets as people save them, and the messages about files that cannot be used."""
+"""Properties, JAAS, PEM and key set files as editors save them, and the errors for files that cannot be used."""
 
 from __future__ import annotations
 

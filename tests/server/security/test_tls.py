@@ -55,7 +55,7 @@ def trusting(authority: Path, *certificate: Path) -> ssl.SSLContext:
 
 
 async def user_of(node: Node, context: ssl.SSLContext) -> str:
-    """The name that the broker has for a new client, "" without a certificate. Raises KafkaError."""
+    """Return the principal name of a new client, or "" without a certificate. Raises KafkaError."""
     host, _, port = node.bootstrap_servers.rpartition(":")
     channels = Channels(TlsClientNetwork(context), SystemClock(asyncio.get_running_loop()))
     channel = Channel(channels, host, int(port), client_id="test", request_timeout_ms=5000)
@@ -67,7 +67,7 @@ async def user_of(node: Node, context: ssl.SSLContext) -> str:
 
 
 def stores(files: CertificateFiles, folder: Path) -> dict[str, dict[str, str]]:
-    """The same key in each form that Kafka reads."""
+    """Return settings for the same key in each format that Kafka reads."""
     pem = files.server.read_text()
     key, chain = pem[: pem.index("-----BEGIN CERT")], pem[pem.index("-----BEGIN CERT") :]
     return {
@@ -183,7 +183,7 @@ async def test_suites_choose_the_version(files: CertificateFiles, suite: str, ve
 
 @pytest.mark.settings("ssl.protocol")
 def test_the_protocol_only_limits_clients() -> None:
-    """Expected: the default versions of Java's SSLContext."""
+    """The expected versions are the defaults of Java's SSLContext."""
     for enabled, newest in (("", ssl.TLSVersion.TLSv1_2), ("TLSv1.1,TLSv1.2,TLSv1.3", ssl.TLSVersion.TLSv1_3)):
         context = client_context(settings_of_client({"ssl.protocol": "TLSv1.2", "ssl.enabled.protocols": enabled}))
         assert (context.minimum_version, context.maximum_version) == (ssl.TLSVersion.TLSv1_2, newest)
@@ -221,7 +221,7 @@ async def test_a_new_certificate_is_used_without_a_restart(files: CertificateFil
     async with broker(**settings(keystore_type="PEM", keystore_location=str(place))) as node:
         assert await user_of(node, trusting(files.authority)) == ""
         again.server.replace(place)
-        for _ in range(100):  # the files are looked at once a second
+        for _ in range(100):  # the files are checked once a second
             try:
                 assert await user_of(node, trusting(again.authority)) == ""
                 return
@@ -245,7 +245,7 @@ async def test_connections_to_other_nodes_use_new_certificates(files: Certificat
         with pytest.raises(KafkaError):
             await connect()
         shutil.copy(files.authority, place)
-        await asyncio.sleep(1.1)  # the files are looked at once a second
+        await asyncio.sleep(1.1)  # the files are checked once a second
         await connect()
 
 
@@ -286,13 +286,13 @@ def test_a_private_key_does_not_make_its_authority_trusted(monkeypatch: pytest.M
     ],
 )
 def test_mapping_rules(rules: str, name: str | None) -> None:
-    """Expected: SslPrincipalMapper of Kafka 4.0."""
+    """The expected names come from Kafka 4.0's SslPrincipalMapper."""
     names = (rule.apply("CN=Ab") for rule in parse_rules(rules))
     assert next((found for found in names if found is not None), None) == name
 
 
 def test_subjects_are_written_as_by_java() -> None:
-    """Expected: X500Principal.getName() of OpenJDK 17."""
+    """The expected strings come from X500Principal.getName() in OpenJDK 17."""
     kind = x509.NameOID
     pairs = [
         (kind.COUNTRY_NAME, "DE"),

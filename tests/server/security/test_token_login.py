@@ -1,4 +1,4 @@
-"""Tokens from a file, and unsecured ones. test_client_access.py has those of an issuer."""
+"""Tokens from a file, and unsecured tokens. test_client_access.py covers tokens from an issuer."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_unsecured_tokens() -> None:
 
 
 async def test_a_token_in_a_file(tmp_path: Path) -> None:
-    """It is read for each connection, as something else renews it."""
+    """The file is read for each connection, because another process renews the token."""
     file = tmp_path / "my token"
     login = TokenLogin({URL: file.as_uri()}, {})
     async with broker(**SETTINGS) as node:

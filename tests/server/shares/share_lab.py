@@ -1,4 +1,4 @@
-"""Share partitions on logs in memory, with a share coordinator that stores at once and a clock that tests move."""
+"""Share partitions on in-memory logs, with a share coordinator that stores immediately and a manual clock."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ LOCK_MS = 30000
 
 
 def batch(offsets: Iterable[int], size: int = 10, **fields: Any) -> bytes:
-    """A batch with records at these offsets. `base_offset` and `last_offset` are what compaction has left."""
+    """Return a batch with records at these offsets. Pass `base_offset` and `last_offset` to simulate compaction."""
     return records.build_batch([records.Record(offset, 1, b"k", b"v" * size) for offset in offsets], **fields)
 
 
 def batches(first: int, count: int, each: int = 10, size: int = 10) -> list[bytes]:
-    """`count` batches of `each` records."""
+    """Return `count` batches of `each` records."""
     return [batch(range(at, at + each), size) for at in range(first, first + count * each, each)]
 
 
@@ -93,7 +93,7 @@ class ShareLab:
         self.elect()
 
     def elect(self) -> None:
-        """New leaders continue with what is stored."""
+        """Simulate a leader change. The new leaders continue from the stored state."""
         for partition in self.partitions:
             partition.close(Exception())  # type: ignore[arg-type]
         dead_letters: Any = SimpleNamespace(are_written=lambda settings: False)
@@ -118,7 +118,7 @@ class Reader:
         self.session.partitions = {(TOPIC_ID, leader.index): False for leader in lab.leaders}
 
     def begin_fetch(self, **values: Any) -> list[dict[int, Any]]:
-        """Returns a list that gets the results by partition."""
+        """Start a fetch, and return a list that will receive the results by partition."""
         defaults = {"max_wait_ms": 0, "min_bytes": 1, "max_records": 500, "batch_size": 500, "max_bytes": 50 << 20}
         request = ShareFetchRequest(
             share_session_epoch=self.session.epoch, topics=[], forgotten_topics_data=[], **{**defaults, **values}
@@ -132,7 +132,7 @@ class Reader:
         return found
 
     def fetch(self, **values: Any) -> list[tuple[int, int, int]]:
-        """The acquired ranges of partition 0. `offsets` gets those of their records that the response has."""
+        """Fetch and return the acquired ranges of partition 0. `offsets` gets the offsets of the acquired records."""
         (results,) = self.begin_fetch(**values)
         data, acquired = results.get(0, (b"", []))
         found = [r.offset for one in records.batches(data) if not one.is_control for r in records.iter_records(one)]

@@ -26,7 +26,7 @@ from klamm.testing.wire import WireClient
 
 ACCEPT, RELEASE, REJECT, RENEW = 1, 2, 3, 4
 Acquired = list[tuple[int, int, int]]
-"""First and last offset, and the number of deliveries."""
+"""Acquired ranges, as (first offset, last offset, delivery count)."""
 
 
 def topic_id_of(wire: WireClient, topic: str) -> bytes:
@@ -36,7 +36,7 @@ def topic_id_of(wire: WireClient, topic: str) -> bytes:
 
 
 def produce(wire: WireClient, topic: str, count: int, timestamp: int | None = None) -> None:
-    """One batch."""
+    """Produce one batch of `count` records."""
     at = int(time.time() * 1000) if timestamp is None else timestamp
     produce_batch(wire, topic, build_batch([Record(n, at, None, b"%d" % n) for n in range(count)]))
 
@@ -49,7 +49,7 @@ def produce_batch(wire: WireClient, topic: str, data: bytes) -> None:
 
 
 def coordinator_of(wire: WireClient, group: str, topic_id: bytes) -> int:
-    """The broker that has the state of partition 0. The first request creates the topic for it."""
+    """Return the share coordinator for partition 0. The first request creates the state topic."""
     request = FindCoordinatorRequest(key_type=2, coordinator_keys=[f"{group}:{uuid_text(topic_id)}:0"])
 
     def found() -> int:
@@ -60,7 +60,7 @@ def coordinator_of(wire: WireClient, group: str, topic_id: bytes) -> int:
 
 
 def begin_group(wire: WireClient, group: str, topic_id: bytes, start_offset: int = 0, **settings: str) -> None:
-    """Initialize partition 0 for a group, as its coordinator does. Settings have _ for a dot."""
+    """Initialize partition 0 for a group, as its coordinator does. Write dots in setting names as underscores."""
     if settings:
         row = IncrementalAlterConfigsRequest.AlterConfigsResource
         configs = [
@@ -90,7 +90,7 @@ class ShareMember:
         self.wire, self.group, self.topic_id, self.member = wire, group, topic_id, member
         self.epoch = 0
         self.records = b""
-        """Those of the last response."""
+        """The records in the last response."""
 
     def send_fetch(self, **values: Any) -> int:
         """Send the request, and do not wait for its response. Returns its correlation id."""
@@ -117,7 +117,7 @@ class ShareMember:
         return answer
 
     def fetch(self, **values: Any) -> Acquired:
-        """The acquired records. The first request waits for the state of the group."""
+        """Fetch and return the acquired ranges. The first request waits for the group's state to load."""
         if self.epoch == 0:
             values.setdefault("max_wait_ms", 5000)
         answer = self.ask_fetch(**values)
@@ -130,7 +130,7 @@ class ShareMember:
         return []
 
     def acknowledge(self, first: int, last: int, kind: int = ACCEPT) -> int:
-        """Returns the error code of the partition."""
+        """Acknowledge an offset range, and return the partition's error code."""
         row = ShareAcknowledgeRequest.AcknowledgeTopic
         batch = row.AcknowledgePartition.AcknowledgementBatch(
             first_offset=first, last_offset=last, acknowledge_types=[kind]

@@ -1,4 +1,4 @@
-"""The limits of one fetch: locks, records, portions, and fewer records for those that fail often."""
+"""The limits of one share fetch: locks, records, delivery batches, and throttled redelivery."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.server.shares.test_delivery import limits, log_from
 
 
 def released(*counts: int, first: int = 100) -> Delivery:
-    """One portion from `first` on, whose records have been delivered so many times and are available."""
+    """Return one delivery batch from `first` on, whose records are available and have these delivery counts."""
     delivery = Delivery(first, [StateBatch(first, first + len(counts) - 1, AVAILABLE, 0)])
     for offset in range(1, len(counts)):
         if counts[offset] != counts[offset - 1]:
@@ -99,7 +99,7 @@ def test_a_strict_limit_leaves_the_rest_of_a_batch_to_others() -> None:
 
 
 def with_holes() -> Delivery:
-    """The stored state leaves out 0 to 9, and 20 to 29."""
+    """Return a delivery whose stored state does not cover offsets 0 to 9 and 20 to 29."""
     return Delivery(0, [StateBatch(10, 19, ACKNOWLEDGED, 1), StateBatch(30, 39, ACKNOWLEDGED, 1)])
 
 
@@ -122,7 +122,7 @@ def test_a_strict_limit_in_offsets_that_the_state_leaves_out() -> None:
 
 
 def test_aborted_records_count_for_a_strict_limit() -> None:
-    """As in Kafka."""
+    """Kafka behaves the same."""
     delivery, (one, two) = Delivery(0), log_from(0, 3, 3)
     fetched, strict = [one._replace(is_aborted=True), two], limits(is_strict=True, max_records=2)
     assert acquire(delivery, "a", fetched, strict) == []

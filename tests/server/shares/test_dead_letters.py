@@ -29,7 +29,7 @@ from tests.server.shares.share_member import (
 
 
 def letters(wire: WireClient, topic: str) -> list[tuple[int, bytes | None, str]]:
-    """Offset, value and reason of the records in a dead-letter topic; nothing while it does not exist."""
+    """Return (offset, value, reason) for each record in a dead-letter topic, or nothing if it does not exist."""
     row = FetchRequest.FetchTopic
     wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 24)]
     request = FetchRequest(max_wait_ms=0, topics=[row(topic=topic, partitions=wants)])
@@ -102,7 +102,7 @@ def test_topics_must_allow_it(is_enabled: bool, caplog: pytest.LogCaptureFixture
 
 
 def test_each_record_is_written_once() -> None:
-    """Also if the member leaves at once, and its group forgets the partition."""
+    """This holds even if the member leaves immediately and its group drops the partition."""
     with Cluster() as cluster:
         cluster.create_topic("t")
         cluster.create_topic("dlq.t", config={"errors.deadletterqueue.group.enable": "true"})
@@ -142,7 +142,7 @@ ENABLED = {"errors.deadletterqueue.group.enable": "true"}
 
 
 def rejected(world: World, sizes: list[int], keys: bytes | None = None) -> None:
-    """Produce one compressed batch with values of these sizes, and reject it. `keys`: 0 for a record without one."""
+    """Produce one compressed batch with values of these sizes, and reject it. A 0 in `keys` means no key."""
     rows = [records.Record(n, 1, b"k" if keys and keys[n] else None, b"v" * size) for n, size in enumerate(sizes)]
     produce_batch(world.wire, "t", records.build_batch(rows, compression=compression.GZIP))
     ((first, last, _),) = world.member.fetch(max_wait_ms=5000)
@@ -150,7 +150,7 @@ def rejected(world: World, sizes: list[int], keys: bytes | None = None) -> None:
 
 
 def copied_sizes(world: World, count: int) -> list[tuple[int, int | None]]:
-    """Offset and size of the copy for the records in dlq.t, once it has so many."""
+    """Wait until dlq.t has `count` records, and return each one's offset and copied size."""
     wait_until(lambda: len(letters(world.wire, "dlq.t")) >= count, lambda: len(letters(world.wire, "dlq.t")))
     return [(offset, None if value is None else len(value)) for offset, value, _ in letters(world.wire, "dlq.t")]
 

@@ -1,4 +1,4 @@
-"""Which records members get. The exact portions are compared with Kafka's in `compat/kit/differential/cases`."""
+"""Which records members get. `compat/kit/differential/cases` compares the exact ranges with Kafka's."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def limits(**changes: object) -> Limits:
 
 
 def log_from(offset: int, *sizes: int) -> list[FetchedBatch]:
-    """Record batches of those sizes."""
+    """Return consecutive record batches of the given sizes."""
     found = []
     for size in sizes:
         found.append(FetchedBatch(offset, offset + size - 1, 0, 0))
@@ -38,7 +38,7 @@ class Reader:
         self.log = log_from(0, *[self.random.randrange(1, 8) for _ in range(60)])
         self.delivery = Delivery(0)
         self.held: dict[int, str] = {}
-        """Offset -> member."""
+        """The member that holds each offset."""
         self.counts: defaultdict[int, int] = defaultdict(int)
         self.done: set[int] = set()
         self.now_ms = 0.0
@@ -206,7 +206,7 @@ def test_locks_keep_their_end_after_a_partial_acknowledgement() -> None:
 
 
 def held(count: int = 10) -> Delivery:
-    """Member a has so many records."""
+    """Return a delivery in which member "a" holds `count` records."""
     delivery = Delivery(0)
     acquire(delivery, "a", log_from(0, count), limits())
     return delivery

@@ -60,7 +60,7 @@ def test_records_that_the_state_leaves_out_are_acquired_like_new_ones() -> None:
 
 
 def test_a_long_aborted_transaction_takes_several_fetches() -> None:
-    """One fetch would block the event loop. It does not wait, so that the member asks for the rest at once."""
+    """A single fetch would block the event loop. Each returns without waiting, so the member asks again immediately."""
     aborted = [transactional(range(at, at + 10), 7) for at in range(0, 1000, 10)]
     lab = ShareLab([*aborted, marker(1000, 7, commit=False), batch([1001])], isolation_level=1)
     a = lab.member()
@@ -109,7 +109,7 @@ class Compacted:
         self.kept -= set(range(first, first + self.random.choice([2, 20, 400])))
 
     def batches(self) -> list[bytes]:
-        """Every third batch without records stays, as the last one of a producer does."""
+        """Return the log's batches. Every third empty batch is kept, as a producer's last batch would be."""
         found = dict(self.markers)
         for offsets, producer in self.parts:
             kept = sorted(self.kept.intersection(offsets))

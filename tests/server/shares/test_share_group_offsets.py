@@ -65,20 +65,20 @@ def assigned(wire: WireClient, group: str, topic: str) -> list[int]:
 
 
 def described(wire: WireClient, group: str, topics: Any = None) -> Any:
-    """The offsets of a group; of all its topics unless some are given."""
+    """Describe a group's offsets, for all its topics unless some are given."""
     request = DescribeShareGroupOffsetsRequest(groups=[Group(group_id=group, topics=topics)])
     return wire.ask(request, 1, DescribeShareGroupOffsetsResponse).groups[0]
 
 
 def offsets(wire: WireClient, group: str) -> dict[int, tuple[int, int]]:
-    """Start offset and lag of each partition."""
+    """Return the start offset and lag of each partition."""
     found = described(wire, group)
     assert found.error_code == errors.NONE
     return {row.partition_index: (row.start_offset, row.lag) for topic in found.topics for row in topic.partitions}
 
 
 def alter(wire: WireClient, group: str, topic: str, **starts: int) -> None:
-    """`starts`: p0=5 for partition 0."""
+    """Set start offsets. For example, p0=5 sets partition 0 to offset 5."""
     row = AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic
     rows = [
         row.AlterShareGroupOffsetsRequestPartition(partition_index=int(name[1:]), start_offset=start)
@@ -105,7 +105,7 @@ def test_lags_come_from_the_leaders(cluster: Cluster, wires: dict[int, WireClien
 
 
 def test_partitions_that_do_not_exist_have_no_start_offset(cluster: Cluster, wires: dict[int, WireClient]) -> None:
-    """As in Kafka for a topic that does not exist. For a partition that does not exist, Kafka does not respond."""
+    """Kafka does the same for a missing topic. For a missing partition, Kafka does not respond."""
     cluster.create_topic("known")
     wire = coordinator(wires, "asks")
     wait_until(lambda: not described(wire, "asks").error_code, "the coordinator is loaded")
@@ -134,7 +134,7 @@ def test_altered_offsets_are_read_by_the_next_member(cluster: Cluster, wires: di
 
 
 def test_groups_survive_the_end_of_a_broker(cluster: Cluster, wires: dict[int, WireClient]) -> None:
-    """The one that coordinates the group, and some of its share partitions."""
+    """The stopped broker coordinates the group and some of its share partitions."""
     cluster.create_topic("moved", partitions=PARTITIONS, replication_factor=3)
     wire = coordinator(wires, "moved")
     alter(wire, "moved", "moved", **{f"p{index}": index for index in range(PARTITIONS)})

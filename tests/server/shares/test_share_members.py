@@ -333,7 +333,7 @@ def test_another_leader_continues() -> None:
 
 
 def leader_of(wires: dict[int, WireClient], topic_id: bytes) -> int:
-    """The leader of partition 0, once it leads."""
+    """Return the leader of partition 0, once it has taken over."""
     row = MetadataRequest.MetadataRequestTopic(topic_id=topic_id, name=None)
     found: list[int] = []
 

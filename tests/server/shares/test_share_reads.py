@@ -31,7 +31,7 @@ def test_a_backlog_costs_linear_work(has_transactions: bool, monkeypatch: pytest
         return found
 
     def work(count: int) -> tuple[int, int]:
-        """The bytecodes and the bytes for reading so many batches."""
+        """Return the bytecodes executed and the bytes read to fetch `count` batches."""
         lab = ShareLab(half_aborted(count) if has_transactions else batches(0, count), isolation_level=1)
         member, acquired = lab.member(), []
 
@@ -93,7 +93,7 @@ def test_min_bytes_counts_the_logs_and_not_the_acquired_records() -> None:
 @pytest.mark.parametrize("others", range(4))
 @pytest.mark.parametrize("count", [2, 3, 4])
 def test_partitions_take_turns(count: int, others: int) -> None:
-    """`others`: the requests between two fetches, which also raise the epoch of the session."""
+    """`others` is the number of requests between two fetches, which also advance the session epoch."""
     lab = ShareLab([], *[batches(0, 20) for _ in range(count)])
     member, served = lab.member(), Counter[int]()
     for _ in range(3 * count):

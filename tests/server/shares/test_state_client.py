@@ -85,7 +85,7 @@ class Channel:
 
 
 def answer(request: Any, code: int = errors.NONE) -> Any:
-    """The same code for all partitions."""
+    """Return a response with the same error code for all partitions."""
     response: Any = response_class(request.__schema__.key)
     topic = next(field.struct for field in response.__schema__.fields if field.name == "results")
     results = [

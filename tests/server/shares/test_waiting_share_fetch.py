@@ -91,7 +91,7 @@ def test_a_fetch_without_records_ends_in_time() -> None:
 
 
 def test_a_failed_partition_is_not_tried_again() -> None:
-    """While another one is loaded, which the fetch waits for."""
+    """The fetch keeps waiting, because another partition is still loading."""
     clock = FakeClock()
     loading, failing = Partition(), Partition(KafkaError(errors.OFFSET_NOT_AVAILABLE))
     loading.is_loaded = False
