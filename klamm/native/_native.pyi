@@ -18,7 +18,7 @@ def fetch_small(
     real_file: type,
     /,
 ) -> bytes | None:
-    """Serve a `Fetch`. Returns the encoded response, b"" if it `may_wait` and has no records, or None to decline."""
+    """Serve a fetch. Returns the encoded response, b"" if it `may_wait` and has no records, or None to decline."""
 
 def serve_produce(shortcut: object, data: memoryview, size: int, out: list[RecordBytes], /) -> int:
     """Serve the first frames of `data[:size]`, and send their responses or add them to `out`, which is empty.

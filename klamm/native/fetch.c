@@ -1,4 +1,4 @@
-/* Reads and encodes the response to a small Fetch. `_Reading` in server/handlers/fetch.py is the reference.
+/* Reads and encodes the response to a small Fetch. `_ConsumerFetch` in server/handlers/fetch.py is the reference.
  *
  * This is the fast path for a caught-up consumer: each partition is read from where an earlier read ended to the log end.
  * Anything else is declined without side effects: errors, followers, aborted transactions, and more than a few records.

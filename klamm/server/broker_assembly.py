@@ -21,7 +21,7 @@ from klamm.server.producer_ids import ProducerIds
 from klamm.server.replication.replicas import Replicas
 from klamm.server.replication.replication_context import ReplicationDependencies
 from klamm.server.replication.transaction_partitions import TransactionPartitions
-from klamm.server.replication.transaction_verification import Retries, TransactionVerification
+from klamm.server.replication.transaction_verification import RetryLimits, TransactionVerification
 from klamm.server.security.new_policies import new_policies
 from klamm.server.topic_creation import TopicCreation
 
@@ -101,7 +101,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
         TransactionPartitions(brokers, lambda: broker.replicas.image, request_timeout_ms),
         broker.settings,
         broker.runtime,
-        Retries(
+        RetryLimits(
             config.int("add.partitions.to.txn.retry.backoff.ms"),
             min(config.int("add.partitions.to.txn.retry.backoff.max.ms"), request_timeout_ms),
         ),

@@ -47,7 +47,7 @@ from klamm.server.periodic_work import PeriodicWork
 from klamm.server.quotas.service import ClientQuotaService
 from klamm.server.security.acl_changes import AclChanges
 from klamm.server.security.outgoing import channels_to_brokers, channels_to_controllers
-from klamm.server.start_watch import StartWatch, no_leader
+from klamm.server.start_watch import StartupWatch, no_leader
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ class Node:
             log.warning("%s", warning)
         self.log_dirs = self._open_log_dirs()
         self.log_dirs.set_producer_id_expiration(self.config.int("producer.id.expiration.ms"))
-        watch = StartWatch(self.clock, self._delay_reason)
+        watch = StartupWatch(self.clock, self._delay_reason)
         self._starting = asyncio.current_task()
         try:
             await self._start_on(self.log_dirs)

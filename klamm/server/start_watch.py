@@ -16,7 +16,7 @@ FIRST_MS: Final = 5_000.0
 LONGEST_MS: Final = 60_000.0
 
 
-class StartWatch:
+class StartupWatch:
     """Logs `reason()`, unless it is empty, after 5 seconds and then at doubling intervals until `end`."""
 
     def __init__(self, clock: Clock, reason: Callable[[], str]) -> None:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from klamm.kproto import errors
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.server.replication import following
-from klamm.server.replication.following import Following, State
+from klamm.server.replication.following import FetchState, State
 from klamm.server.replication.isr import IsrChange, Replication
 from tests.sim.replication_checks import Checker
 from tests.sim.replication_controller import CONTROLLER, Controller, Metadata
@@ -103,7 +103,7 @@ class SimBroker:
         self.known = 0
         self.metadata: Metadata | None = None
         self.leading: Replication | None = None
-        self.following: Following | None = None
+        self.following: FetchState | None = None
         self.fetch_pause = world.random.choice((1, 1, 10))
         """How slow it is as a follower."""
         self.waiting: list[tuple[int, int]] = []
@@ -330,16 +330,16 @@ class SimBroker:
         world.send(self.node_id, leader.node_id, arrived)
         world.after(RPC_TIMEOUT_MS, expired)
 
-    def _take(self, state: Following, answer: Answer) -> None:
+    def _take(self, state: FetchState, answer: Answer) -> None:
         log = self.log
         wait_ms = 5.0
         if answer.code:
-            verdict = following.judge(answer.code, state.leader_epoch, state.leader_epoch)
+            verdict = following.action_for_error(answer.code, state.leader_epoch, state.leader_epoch)
             wait_ms = 50
-            if verdict is following.Verdict.ASK_OFFSETS:
+            if verdict is following.ErrorAction.ASK_OFFSETS:
                 self._cut(following.restart(log.log_end_offset, 0, answer.log_end).offset)
                 state.resume(log.log_end_offset, log.epochs.latest_epoch)
-            elif verdict is following.Verdict.FAIL:
+            elif verdict is following.ErrorAction.FAIL:
                 state.state = State.FAILED
         elif answer.diverging is not None:
             self._cut(following.truncation(log, *answer.diverging, state.fetch_offset).offset)

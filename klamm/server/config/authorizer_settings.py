@@ -52,7 +52,7 @@ def is_open_by_default(texts: Mapping[str, str]) -> bool:
     return is_true(texts.get(OPEN_BY_DEFAULT))
 
 
-def unused(texts: Mapping[str, str]) -> str | None:
+def authorizer_warning(texts: Mapping[str, str]) -> str | None:
     """Return a warning if the authorizer class is replaced, or if authorizer settings are set without an authorizer."""
     authorizer = texts.get(CLASS_NAME, "").strip()
     if authorizer not in ("", STANDARD_AUTHORIZER):

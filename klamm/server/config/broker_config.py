@@ -33,7 +33,7 @@ from klamm.server.config.sources import environment, profiles
 from klamm.server.config.sources.client_listener import listeners_for, with_address
 from klamm.server.config.sources.properties import Property
 from klamm.server.config.sources.system_properties import not_applied, system_properties
-from klamm.server.config.unsupported import refuse_unserved
+from klamm.server.config.unsupported import refuse_unsupported
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.paths import absolute
 
@@ -108,7 +108,7 @@ class BrokerConfig:
         """
         if profile not in profiles.PROFILES:
             raise ConfigError("profile", profile, f"one of {', '.join(profiles.PROFILES)}")
-        loading = _Loading()
+        loading = _ConfigLoader()
         for name, text in profiles.PROFILES[profile].items():
             loading.add(name, text, Origin(PROFILE, f"profile {profile}"))
         loading.add_file(properties, properties_name)
@@ -117,7 +117,7 @@ class BrokerConfig:
         for name, text in overrides.items():
             loading.add(name, text, Origin(OVERRIDE, "command line"))
         scram_users = loading.add_image_variables(environ)
-        refuse_unserved(loading.settings)
+        refuse_unsupported(loading.settings)
         loading.complete(host, port)
         if exists is not None:
             loading.keep_split_directories(exists)
@@ -284,7 +284,7 @@ class BrokerConfig:
         return value
 
 
-class _Loading:
+class _ConfigLoader:
     """Collects settings layer by layer. A setting added later replaces an earlier one."""
 
     def __init__(self) -> None:

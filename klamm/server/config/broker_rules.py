@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.server.config import no_effect
 from klamm.server.config.addresses import is_host
-from klamm.server.config.authorizer_settings import authorizer_settings, unused
+from klamm.server.config.authorizer_settings import authorizer_settings, authorizer_warning
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.layers import inherited_values
 from klamm.server.config.resource_rules import check_tiered_retention
@@ -234,7 +234,7 @@ def _warnings(config: BrokerConfig) -> Iterator[str]:
     selector = config.get("replica.selector.class")
     if selector is not None and selector not in _REPLICA_SELECTORS:
         yield f"replica.selector.class: {selector} is not available, and consumers read from the leader"
-    if (warning := unused(config.static)) is not None:
+    if (warning := authorizer_warning(config.static)) is not None:
         yield warning
     user_settings = {
         name: text for name, text in config.static.items() if config.origin(name).layer not in (PROFILE, DYNAMIC)

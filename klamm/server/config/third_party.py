@@ -20,7 +20,7 @@ PLUGIN_KEYS: Final = {
 }
 
 # Settings of third-party plugins and servers.
-FOREIGN_PREFIXES: Final = (
+THIRD_PARTY_PREFIXES: Final = (
     "client.quota.callback.",
     "confluent.",
     "cruise.control.",
@@ -77,6 +77,6 @@ def warning_for(name: str) -> str | None:
         return "can only be set dynamically"
     if name in REMOVED_KEYS or name.startswith(REMOVED_PREFIXES):
         return "was removed from Kafka and has no effect"
-    if listener_base_name(name) is not None or name.startswith(FOREIGN_PREFIXES):
+    if listener_base_name(name) is not None or name.startswith(THIRD_PARTY_PREFIXES):
         return "is not a setting of Kafka and has no effect"
     return None

@@ -54,7 +54,7 @@ class Refusal(NamedTuple):
     reason: str
 
 
-def refuse_unserved(settings: Mapping[str, Setting]) -> None:
+def refuse_unsupported(settings: Mapping[str, Setting]) -> None:
     """Raise UnsupportedSettingError for the first security setting that klamm cannot honor."""
     texts = {name: setting.text for name, setting in settings.items()}
     for name, value, reason in refusals(texts):

@@ -34,18 +34,18 @@ def unreadable(index: int, code: int) -> Data:
     return Data(partition_index=index, error_code=code, high_watermark=-1, aborted_transactions=None, records=b"")
 
 
-def diverging_epoch(log: PartitionLog, want: CachedPartition) -> Data.EpochEndOffset | None:
+def diverging_epoch(log: PartitionLog, cached: CachedPartition) -> Data.EpochEndOffset | None:
     """Return where the client's log diverges from this one, given its last fetched epoch, or None (KIP-595).
 
     Raises KafkaError (OFFSET_OUT_OF_RANGE).
     """
-    last_epoch = want.last_fetched_epoch
+    last_epoch = cached.last_fetched_epoch
     epoch, end_offset = log.end_offset_for_epoch(last_epoch)
     if end_offset < 0 or epoch < 0:
         raise KafkaError(errors.OFFSET_OUT_OF_RANGE, f"epoch {last_epoch} is not known")
-    if want.fetch_offset < log.log_start_offset:
+    if cached.fetch_offset < log.log_start_offset:
         raise KafkaError(errors.OFFSET_OUT_OF_RANGE, f"the log starts at {log.log_start_offset}")
-    if epoch < last_epoch or end_offset < want.fetch_offset:
+    if epoch < last_epoch or end_offset < cached.fetch_offset:
         return Data.EpochEndOffset(epoch=epoch, end_offset=end_offset)
     return None
 
@@ -65,20 +65,20 @@ def fetch_response(
     topics: list[Topic] = []
     name: str | bytes | None = None
     misdirected: list[tuple[CachedPartition, Data]] = []
-    for want, data in results:
-        if want.topic != name:
-            name, rows = want.topic, [data]
+    for cached, data in results:
+        if cached.topic != name:
+            name, rows = cached.topic, [data]
             topics.append(
                 Topic(topic=name, partitions=rows) if isinstance(name, str) else Topic(topic_id=name, partitions=rows)
             )
         else:
             rows.append(data)
-        want.high_watermark, want.log_start_offset = data.high_watermark, data.log_start_offset
+        cached.high_watermark, cached.log_start_offset = data.high_watermark, data.log_start_offset
         if data.records:
-            if client is not None and want.replica is not None:
-                want.replica.bytes_out += len(data.records)
+            if client is not None and cached.replica is not None:
+                cached.replica.bytes_out += len(data.records)
         elif data.error_code and data.error_code in _WRONG_BROKER:
-            misdirected.append((want, data))
+            misdirected.append((cached, data))
     response = FetchResponse(session_id=session_id, responses=topics)
     if misdirected and version >= _LEADERS_SINCE:
         _name_leaders(response, misdirected, image, client)
@@ -92,8 +92,8 @@ def _name_leaders(
     client: RequestContext | None,
 ) -> None:
     nodes: dict[int, FetchResponse.NodeEndpoint] = {}
-    for want, data in lost:
-        leader_id, leader_epoch = current_leader(image, want.topic, want.index)
+    for cached, data in lost:
+        leader_id, leader_epoch = current_leader(image, cached.topic, cached.index)
         data.current_leader = Data.LeaderIdAndEpoch(leader_id=leader_id, leader_epoch=leader_epoch)
         address = None if client is None else address_of(image, leader_id, client)
         if address is not None:

@@ -61,7 +61,7 @@ class CachedPartition:
         self.last_fetched_epoch = requested.last_fetched_epoch
 
 
-class Session:
+class FetchSession:
     """A fetch session. `epoch` is the epoch expected in the next request, and `replica_id` is -1 for a consumer."""
 
     __slots__ = ("by_id", "epoch", "id", "last_used_ms", "owner", "replica_id", "wants")
@@ -76,29 +76,29 @@ class Session:
         self.owner = ""
         """The principal that opened a consumer's session."""
 
-    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
+    def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
         return CachedPartition(topic, requested)
 
-    def updated(self, key: Key, want: CachedPartition) -> None:
+    def updated(self, key: Key, cached: CachedPartition) -> None:
         """Called when a request updates a partition that is already in the session."""
 
-    def forgotten(self, key: Key, want: CachedPartition) -> None:
+    def forgotten(self, key: Key, cached: CachedPartition) -> None:
         """Called when a partition is removed from the session."""
 
     def closed(self) -> None:
         """Called when the session is closed or evicted."""
 
 
-NewSession = Callable[[int, bool, "dict[Key, CachedPartition]", float], Session]
+NewSession = Callable[[int, bool, "dict[Key, CachedPartition]", float], FetchSession]
 """A session factory, called with (id, by_id, wants, now_ms)."""
 
 
-class Fetch:
+class FetchContext:
     """The partitions that one request fetches, and its session. An `incremental` response contains only changes."""
 
     __slots__ = ("incremental", "session", "session_id", "wants")
 
-    def __init__(self, wants: dict[Key, CachedPartition], session: Session | None, incremental: bool) -> None:
+    def __init__(self, wants: dict[Key, CachedPartition], session: FetchSession | None, incremental: bool) -> None:
         self.wants = wants
         self.session = session
         self.session_id = session.id if session else 0
@@ -128,10 +128,10 @@ class FetchSessions:
         self._slots = slots
         self._entropy = entropy
         self._min_eviction_ms = min_eviction_ms
-        self._sessions: dict[int, Session] = {}
+        self._sessions: dict[int, FetchSession] = {}
         self.evictions = 0
 
-    def begin(self, request: FetchRequest, by_id: bool, now_ms: float, new: NewSession = Session) -> Fetch:
+    def begin(self, request: FetchRequest, by_id: bool, now_ms: float, new: NewSession = FetchSession) -> FetchContext:
         """Apply a request to its session, or create a session with `new`.
 
         A follower's fetch always gets a session object, which has id 0 if it is not cached. Raises KafkaError if the
@@ -141,19 +141,19 @@ class FetchSessions:
         if epoch in (FINAL_EPOCH, INITIAL_EPOCH):
             if request.session_id and (old := self._sessions.pop(request.session_id, None)) is not None:
                 old.closed()
-            if epoch == FINAL_EPOCH and new is Session:
+            if epoch == FINAL_EPOCH and new is FetchSession:
                 wants = {}
                 for topic in request.topics:
                     name: str | bytes = topic.topic_id if by_id else topic.topic
                     for requested in topic.partitions:
                         wants[name, requested.partition] = CachedPartition(name, requested)
-                return Fetch(wants, None, False)
+                return FetchContext(wants, None, False)
             session = new(0, by_id, {}, now_ms)
             for key, requested in _requested(request, by_id):
-                session.wants[key] = session.make_want(key[0], requested)
+                session.wants[key] = session.new_partition(key[0], requested)
             if epoch == INITIAL_EPOCH:
                 self._keep(session, now_ms)
-            return Fetch(session.wants, session if session.id or session.replica_id >= 0 else None, False)
+            return FetchContext(session.wants, session if session.id or session.replica_id >= 0 else None, False)
         found = self._sessions.get(request.session_id)
         if found is None:
             raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
@@ -167,8 +167,8 @@ class FetchSessions:
         if not found.wants:
             del self._sessions[found.id]
             found.closed()
-            return Fetch({}, None, True)
-        return Fetch(found.wants, found, True)
+            return FetchContext({}, None, True)
+        return FetchContext(found.wants, found, True)
 
     def check_owner(self, session_id: int, principal: str) -> None:
         """Raise KafkaError if another principal opened the session.
@@ -179,7 +179,7 @@ class FetchSessions:
         if session is not None and session.owner != principal:
             raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
 
-    def begin_in_parts(self, request: FetchRequest, by_id: bool, now_ms: float) -> Work[Fetch]:
+    def begin_in_parts(self, request: FetchRequest, by_id: bool, now_ms: float) -> Work[FetchContext]:
         """Do what `begin` does for a consumer's request with many partitions, yielding between chunks."""
         head = copy(request)
         head.topics, head.forgotten_topics_data = [], []
@@ -187,11 +187,11 @@ class FetchSessions:
         wants = fetch.wants
         for part in in_parts(_requested(request, by_id), _PART):
             for key, requested in part:
-                want = wants.get(key)
-                if want is None:
+                cached = wants.get(key)
+                if cached is None:
                     wants[key] = CachedPartition(key[0], requested)
                 else:
-                    want.update(requested)
+                    cached.update(requested)
             yield
         for forgotten_keys in in_parts(_forgotten(request, by_id), _PART):
             for key in forgotten_keys:
@@ -200,24 +200,24 @@ class FetchSessions:
         return fetch
 
     @staticmethod
-    def _apply(session: Session, request: FetchRequest, by_id: bool) -> None:
+    def _apply(session: FetchSession, request: FetchRequest, by_id: bool) -> None:
         for topic in request.topics:
             name: str | bytes = topic.topic_id if by_id else topic.topic
             for requested in topic.partitions:
                 key = name, requested.partition
-                want = session.wants.get(key)
-                if want is None:
-                    session.wants[key] = session.make_want(name, requested)
+                cached = session.wants.get(key)
+                if cached is None:
+                    session.wants[key] = session.new_partition(name, requested)
                 else:
-                    want.update(requested)
-                    session.updated(key, want)
+                    cached.update(requested)
+                    session.updated(key, cached)
         if request.forgotten_topics_data:
             for key in _forgotten(request, by_id):
                 gone = session.wants.pop(key, None)
                 if gone is not None:
                     session.forgotten(key, gone)
 
-    def _keep(self, session: Session, now_ms: float) -> None:
+    def _keep(self, session: FetchSession, now_ms: float) -> None:
         """Cache a session and give it an id. If there is no free slot, its id stays 0, as in Kafka."""
         if not self._make_room(now_ms, session.replica_id >= 0):
             return

@@ -124,9 +124,9 @@ class _FollowerFetch:
     def _respond(self) -> FetchResponse:
         session, context = self._session, self._context
         if not session.id:
-            for want in session.wants.values():
-                assert isinstance(want, FollowerPartition)
-                want.leave()
+            for cached in session.wants.values():
+                assert isinstance(cached, FollowerPartition)
+                cached.leave()
         replicas = self._broker.replicas
         if self._throttled_bytes:
             replicas.leader_quota.record(self._throttled_bytes)
@@ -145,87 +145,87 @@ class _FollowerFetch:
         is_urgent = False
         self._throttled_bytes = 0
         self._is_full = False
-        for key, want in list(session.changed.items()):
-            data = self._read_one(want, left, total == 0, is_arrival, is_stale)
+        for key, cached in list(session.changed.items()):
+            data = self._read_one(cached, left, total == 0, is_arrival, is_stale)
             size = len(data.records) if data.records else 0
             total += size
             left = max(0, left - size)
             is_diverging = data.diverging_epoch.epoch >= 0
-            if data.error_code or is_diverging or 0 <= want.log_start_offset < data.log_start_offset:
+            if data.error_code or is_diverging or 0 <= cached.log_start_offset < data.log_start_offset:
                 is_urgent = True
             if (
                 not self._incremental
                 or size
                 or data.error_code
                 or is_diverging
-                or data.high_watermark != want.high_watermark
-                or data.log_start_offset != want.log_start_offset
+                or data.high_watermark != cached.high_watermark
+                or data.log_start_offset != cached.log_start_offset
             ):
-                results[key] = want, data
+                results[key] = cached, data
             if size:
                 # Partitions that returned data are read last next time, so that none starves.
                 session.changed[key] = session.changed.pop(key)
-            elif self._is_settled(want, data):
+            elif self._is_settled(cached, data):
                 del session.changed[key]
         return is_urgent or self._is_full or total >= min(request.min_bytes, max_bytes)
 
-    def _is_settled(self, want: FollowerPartition, data: Data) -> bool:
+    def _is_settled(self, cached: FollowerPartition, data: Data) -> bool:
         """Return whether the partition can be skipped until it calls `on_change`, because `data` is up to date.
 
         It cannot be skipped for an out-of-sync follower, which may join the ISR as soon as the metadata allows it. The
         partition does not call `on_change` for that.
         """
-        partition = want.partition
+        partition = cached.partition
         return (
             partition is not None
             and not data.error_code
             and data.diverging_epoch.epoch < 0
-            and want.fetch_offset == partition.log.log_end_offset
+            and cached.fetch_offset == partition.log.log_end_offset
             and self._session.replica_id in partition.isr
         )
 
-    def _read_one(self, want: FollowerPartition, left: int, is_first: bool, is_arrival: bool, is_stale: bool) -> Data:
+    def _read_one(self, cached: FollowerPartition, left: int, is_first: bool, is_arrival: bool, is_stale: bool) -> Data:
         try:
-            partition = self._find(want)
+            partition = self._find(cached)
         except KafkaError as error:
-            return missing(want.index, error.code)
+            return missing(cached.index, error.code)
         try:
-            code = partition.check_epoch(max(want.leader_epoch, -1))
+            code = partition.check_epoch(max(cached.leader_epoch, -1))
             if code:
                 raise KafkaError(code)
-            partition.check_follower(self._session.replica_id, want.leader_epoch)
+            partition.check_follower(self._session.replica_id, cached.leader_epoch)
             if is_stale:
                 raise KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the broker has restarted since this fetch")
             if is_arrival:
-                want.watch(partition)
-            return self._read_log(partition, want, left, is_first, is_arrival)
+                cached.watch(partition)
+            return self._read_log(partition, cached, left, is_first, is_arrival)
         except KafkaError as error:
-            return unreadable(want.index, error.code)
+            return unreadable(cached.index, error.code)
         except Exception:
             # As in Kafka, the follower still gets the other partitions, and retries this one after a backoff.
-            log.exception("could not read %s-%d for broker %d", partition.topic, want.index, self._session.replica_id)
-            return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
+            log.exception("could not read %s-%d for broker %d", partition.topic, cached.index, self._session.replica_id)
+            return unreadable(cached.index, errors.UNKNOWN_SERVER_ERROR)
 
     def _read_log(
-        self, partition: Partition, want: FollowerPartition, left: int, is_first: bool, is_arrival: bool
+        self, partition: Partition, cached: FollowerPartition, left: int, is_first: bool, is_arrival: bool
     ) -> Data:
         log, replica_id = partition.log, self._session.replica_id
-        diverging = diverging_epoch(log, want) if want.last_fetched_epoch >= 0 else None
+        diverging = diverging_epoch(log, cached) if cached.last_fetched_epoch >= 0 else None
         if diverging is not None:
-            data = _data(want, log, b"")
+            data = _data(cached, log, b"")
             data.diverging_epoch = diverging
             return data
         end = log.log_end_offset
-        limit = max(min(want.max_bytes, left), 0)
+        limit = max(min(cached.max_bytes, left), 0)
         is_copied = self._context.is_encrypted
-        batches = log.read(want.fetch_offset, limit, min_one=is_first, max_offset=end, copied=is_copied).data
+        batches = log.read(cached.fetch_offset, limit, min_one=is_first, max_offset=end, copied=is_copied).data
         if batches and self._request.min_bytes > 1:
-            self._is_full = self._is_full or _has_more(log, want.fetch_offset, len(batches))
+            self._is_full = self._is_full or _has_more(log, cached.fetch_offset, len(batches))
         if batches and replica_id not in partition.isr:
             batches = self._throttle(partition, batches)
         if is_arrival:
-            partition.follower_fetched(replica_id, want.fetch_offset, want.follower_log_start, end, self._epoch)
-        return _data(want, log, batches)
+            partition.follower_fetched(replica_id, cached.fetch_offset, cached.follower_log_start, end, self._epoch)
+        return _data(cached, log, batches)
 
     def _throttle(
         self, partition: Partition, batches: bytes | bytearray | memoryview
@@ -239,11 +239,11 @@ class _FollowerFetch:
         self._throttled_bytes += len(batches)
         return batches
 
-    def _find(self, want: FollowerPartition) -> Partition:
+    def _find(self, cached: FollowerPartition) -> Partition:
         replicas = self._broker.replicas
-        if isinstance(want.topic, bytes):
-            return replicas.by_id(want.topic, want.index)
-        return replicas.get(want.topic, want.index)
+        if isinstance(cached.topic, bytes):
+            return replicas.by_id(cached.topic, cached.index)
+        return replicas.get(cached.topic, cached.index)
 
 
 def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
@@ -252,9 +252,9 @@ def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
     return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
 
 
-def _data(want: FollowerPartition, log: PartitionLog, batches: bytes | bytearray | memoryview) -> Data:
+def _data(cached: FollowerPartition, log: PartitionLog, batches: bytes | bytearray | memoryview) -> Data:
     return Data(
-        partition_index=want.index,
+        partition_index=cached.index,
         error_code=errors.NONE,
         high_watermark=log.high_watermark,
         last_stable_offset=log.last_stable_offset,

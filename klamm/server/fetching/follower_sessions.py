@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from klamm.server.fetching.fetch_sessions import CachedPartition, Key, Session
+from klamm.server.fetching.fetch_sessions import CachedPartition, FetchSession, Key
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.server.replication.replica import Wakeable
 
 
-class Waiting(Protocol):
+class WaitingFollowerFetch(Protocol):
     """A session's fetch that is waiting for records."""
 
     def look(self) -> None:
@@ -91,7 +91,7 @@ class FollowerPartition(CachedPartition):
         self.session.changed[self.topic, self.index] = self
 
 
-class FollowerSession(Session):
+class FollowerSession(FetchSession):
     """A follower's fetch session. `changed` holds the partitions to read. A session with id 0 lasts for one fetch."""
 
     __slots__ = ("_wake_later", "_will_wake", "changed", "last_fetch_ms", "replica_id", "waiting", "was_touched")
@@ -109,7 +109,7 @@ class FollowerSession(Session):
         super().__init__(session_id, by_id, wants, now_ms)
         self.replica_id = replica_id
         self.changed: dict[Key, FollowerPartition] = {}
-        self.waiting: Waiting | None = None
+        self.waiting: WaitingFollowerFetch | None = None
         self.last_fetch_ms = float("-inf")
         """When the follower last fetched with a broker epoch that was not stale."""
         self.was_touched = False
@@ -117,19 +117,19 @@ class FollowerSession(Session):
         self._wake_later = wake_later
         self._will_wake = False
 
-    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerPartition:
-        want = FollowerPartition(topic, requested, self)
-        self.changed[topic, want.index] = want
-        return want
+    def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerPartition:
+        cached = FollowerPartition(topic, requested, self)
+        self.changed[topic, cached.index] = cached
+        return cached
 
-    def updated(self, key: Key, want: CachedPartition) -> None:
-        assert isinstance(want, FollowerPartition)
-        self.changed[key] = want
+    def updated(self, key: Key, cached: CachedPartition) -> None:
+        assert isinstance(cached, FollowerPartition)
+        self.changed[key] = cached
 
-    def forgotten(self, key: Key, want: CachedPartition) -> None:
-        assert isinstance(want, FollowerPartition)
+    def forgotten(self, key: Key, cached: CachedPartition) -> None:
+        assert isinstance(cached, FollowerPartition)
         self.changed.pop(key, None)
-        want.leave()
+        cached.leave()
 
     def touch(self) -> None:
         """Make the waiting fetch read again at the end of this event loop iteration."""
@@ -146,8 +146,8 @@ class FollowerSession(Session):
 
     def closed(self) -> None:
         """Stop watching the partitions, and complete the waiting fetch."""
-        for want in self.wants.values():
-            assert isinstance(want, FollowerPartition)
-            want.leave()
+        for cached in self.wants.values():
+            assert isinstance(cached, FollowerPartition)
+            cached.leave()
         if self.waiting is not None:
             self.waiting.finish()

@@ -12,7 +12,7 @@ from klamm.runtime.steps import Work, in_parts
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
     from klamm.server.fetching.fetch_responses import Data
-    from klamm.server.fetching.fetch_sessions import CachedPartition, Fetch, FetchSessions
+    from klamm.server.fetching.fetch_sessions import CachedPartition, FetchContext, FetchSessions
 
 LARGE: Final = 500
 """The maximum number of partitions that are read without yielding to the event loop."""
@@ -21,10 +21,10 @@ _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
 """Partitions with these errors come last in a response, in this order."""
 
 
-class Reading(Protocol):
+class ConsumerFetch(Protocol):
     """The interface of the fetch object in `handlers/fetch.py`. `results` holds the results of the last `read`."""
 
-    fetch: Fetch
+    fetch: FetchContext
     results: list[tuple[CachedPartition, Data]]
 
     def begin(self) -> None: ...
@@ -38,14 +38,18 @@ def is_large(topics: Sequence[FetchRequest.FetchTopic]) -> bool:
 
 
 def serve(
-    sessions: FetchSessions, request: FetchRequest, by_id: bool, now_ms: float, new: Callable[[Fetch], Reading]
+    sessions: FetchSessions,
+    request: FetchRequest,
+    by_id: bool,
+    now_ms: float,
+    new: Callable[[FetchContext], ConsumerFetch],
 ) -> Work[FetchResponse]:
     """Serve a request for which `is_large` is true. Raises KafkaError for session errors."""
     fetch = yield from sessions.begin_in_parts(request, by_id, now_ms)
     return (yield from read_and_respond(new(fetch)))
 
 
-def read_and_respond(reading: Reading) -> Work[FetchResponse]:
+def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
     """Read, wait if that is not enough, and read again."""
     is_enough, wants, marks = yield from _read(reading)
     if not is_enough:
@@ -69,7 +73,7 @@ def read_and_respond(reading: Reading) -> Work[FetchResponse]:
     return whole or reading.response()
 
 
-def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
+def _read(reading: ConsumerFetch) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
     """Read all partitions. Return whether there is enough data, the partitions, and their `_marks` when read."""
     is_enough = False
     wants = list(reading.fetch.wants.values())
@@ -90,8 +94,8 @@ def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]
 def _marks(wants: Sequence[CachedPartition]) -> list[int]:
     """Return a number for each partition that changes whenever more records become readable."""
     return [
-        -1 if (replica := want.replica) is None else replica.log.high_watermark + replica.log.last_stable_offset
-        for want in wants
+        -1 if (replica := cached.replica) is None else replica.log.high_watermark + replica.log.last_stable_offset
+        for cached in wants
     ]
 
 

@@ -25,11 +25,11 @@ _ENOUGH: Final = 1 << 62
 class _Watch:
     """One partition of a waiting fetch. The replica calls this object when the partition changes."""
 
-    __slots__ = ("end", "fetch", "replica", "size", "start", "want")
+    __slots__ = ("cached", "end", "fetch", "replica", "size", "start")
 
-    def __init__(self, fetch: WaitingFetch, want: CachedPartition, replica: Replica) -> None:
-        self.fetch, self.want, self.replica = fetch, want, replica
-        self.end = want.fetch_offset
+    def __init__(self, fetch: WaitingFetch, cached: CachedPartition, replica: Replica) -> None:
+        self.fetch, self.cached, self.replica = fetch, cached, replica
+        self.end = cached.fetch_offset
         """The end of the readable offsets at the time `size` was counted."""
         self.size = 0
         self.start: tuple[LogSegment, int] | None = None
@@ -42,7 +42,7 @@ class _Watch:
 class WaitingFetch:
     """Waits until the partitions in `wants` have `min_bytes` or the wait times out, then calls `done()` once.
 
-    `find(want)` returns the replica that would be read now, or raises KafkaError.
+    `find(cached)` returns the replica that would be read now, or raises KafkaError.
     """
 
     __slots__ = ("_done", "_find", "_isolation_level", "_min_bytes", "_poll", "_rough", "_timer", "_total", "_watches")
@@ -57,7 +57,7 @@ class WaitingFetch:
     ) -> None:
         self._min_bytes, self._isolation_level = min_bytes, isolation_level
         self._find, self._done = find, done
-        self._watches = [_Watch(self, want, want.replica) for want in wants if want.replica is not None]
+        self._watches = [_Watch(self, cached, cached.replica) for cached in wants if cached.replica is not None]
         self._rough: set[_Watch] = set()  # their sizes include bytes that are not readable yet
         self._total = 0
 
@@ -85,17 +85,17 @@ class WaitingFetch:
     def _has_changed(self, watch: _Watch) -> bool:
         """Return whether the replica is gone or was replaced, or the client's leader epoch no longer matches."""
         try:
-            replica = self._find(watch.want)
+            replica = self._find(watch.cached)
         except KafkaError:
             return True
-        return replica is not watch.replica or replica.check_epoch(max(watch.want.leader_epoch, -1)) != 0
+        return replica is not watch.replica or replica.check_epoch(max(watch.cached.leader_epoch, -1)) != 0
 
     def _count(self, watch: _Watch, end: int) -> bool:
         """Recount a partition that is now readable up to `end`. Return True if the fetch should complete."""
         if end == watch.end:
             return False
         watch.end = end
-        if end < watch.want.fetch_offset or self._min_bytes <= 1:
+        if end < watch.cached.fetch_offset or self._min_bytes <= 1:
             return True
         try:
             self._resize(watch, is_rough=True)
@@ -109,9 +109,9 @@ class WaitingFetch:
 
     def _resize(self, watch: _Watch, *, is_rough: bool) -> None:
         """Update a partition's byte count. With `is_rough`, count up to the log's end, which needs no index lookup."""
-        log, want = watch.replica.log, watch.want
+        log, cached = watch.replica.log, watch.cached
         if watch.start is None:
-            watch.start = log.reader.position_of(want.fetch_offset)
+            watch.start = log.reader.position_of(cached.fetch_offset)
         if watch.start is None:
             return
         size = _ENOUGH
@@ -123,7 +123,7 @@ class WaitingFetch:
                     self._rough.add(watch)
                 elif (bound := log.reader.position_of(watch.end)) is not None and bound[0] is segment:
                     stop = bound[1]
-            size = min(stop - position, want.max_bytes)
+            size = min(stop - position, cached.max_bytes)
         self._total += size - watch.size
         watch.size = size
 

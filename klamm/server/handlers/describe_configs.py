@@ -49,7 +49,7 @@ _DESCRIBED = frozenset((*KINDS, BROKER_LOGGER_RESOURCE))
 
 def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequest) -> Work[DescribeConfigsResponse]:
     image = broker.metadata.image
-    encoder = _Shapes(broker, image, request, context.api_version)
+    encoder = _ConfigEncoder(broker, image, request, context.api_version)
     for part in in_parts(request.resources, _RESOURCES_PER_STEP):
         if any(requested.resource_type not in _DESCRIBED for requested in part):
             raise KafkaError(errors.INVALID_REQUEST)
@@ -82,7 +82,7 @@ def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequ
     return DescribeConfigsResponse(results=results)
 
 
-class _Shapes:
+class _ConfigEncoder:
     """Encodes the configs of the resources in one request. Topics with equal overrides share one encoding."""
 
     def __init__(self, broker: Broker, image: MetadataImage, request: DescribeConfigsRequest, version: int) -> None:

@@ -30,7 +30,7 @@ from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.fetching import follower_fetch, large_fetch
 from klamm.server.fetching.fetch_responses import Data, Topic, diverging_epoch, fetch_response, missing, unreadable
-from klamm.server.fetching.fetch_sessions import CachedPartition, Fetch
+from klamm.server.fetching.fetch_sessions import CachedPartition, FetchContext
 from klamm.server.fetching.waiting_fetch import WaitingFetch
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.preferred_replica import NO_PREFERENCE, preferred_replica
@@ -57,10 +57,10 @@ def handle(
     if request.session_id and authorizer_of(broker) is not None:
         sessions.check_owner(request.session_id, context.principal)
     if topics and (len(topics) > 1 or len(topics[0].partitions) > large_fetch.LARGE) and large_fetch.is_large(topics):
-        new = partial(_Reading, broker, context, request)
+        new = partial(_ConsumerFetch, broker, context, request)
         return large_fetch.serve(sessions, request, by_id, broker.clock.monotonic_ms(), new)
     fetch = sessions.begin(request, by_id, broker.clock.monotonic_ms())
-    reading = _Reading(broker, context, request, fetch)
+    reading = _ConsumerFetch(broker, context, request, fetch)
     if fetch.incremental and len(fetch.wants) > large_fetch.LARGE:
         return large_fetch.read_and_respond(reading)
     if context.may_be_native and (encoded := reading.read_natively(reading.may_wait())) is not None:
@@ -82,7 +82,7 @@ def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
     )
 
 
-class _Reading:
+class _ConsumerFetch:
     """A consumer's Fetch request in progress. It reads, and if there is too little data, waits and reads again."""
 
     __slots__ = (
@@ -98,7 +98,7 @@ class _Reading:
         "results",
     )
 
-    def __init__(self, broker: Broker, context: RequestContext, request: FetchRequest, fetch: Fetch) -> None:
+    def __init__(self, broker: Broker, context: RequestContext, request: FetchRequest, fetch: FetchContext) -> None:
         self._broker, self._context, self._request, self.fetch = broker, context, request, fetch
         if fetch.session is not None and not fetch.incremental:
             fetch.session.owner = context.principal
@@ -129,57 +129,57 @@ class _Reading:
         is_urgent = False
         results: list[tuple[CachedPartition, Data]] = []
         absent: list[tuple[CachedPartition, Data]] = []
-        for want in wants:
+        for cached in wants:
             try:
-                replica = want.replica = (
-                    replicas.readable(want.topic, want.index) if reads_followers else self._find(want)
+                replica = cached.replica = (
+                    replicas.readable(cached.topic, cached.index) if reads_followers else self._find(cached)
                 )
             except KafkaError as error:
-                data = self._not_found(want, error.code)
-                (absent if data.error_code in _NOT_THERE else results).append((want, data))
+                data = self._not_found(cached, error.code)
+                (absent if data.error_code in _NOT_THERE else results).append((cached, data))
                 is_urgent = True
                 continue
             replica.fetch_count += 1
             log = replica.log
             try:
                 if (
-                    (want.leader_epoch != replica.leader_epoch and want.leader_epoch >= 0)
-                    or want.last_fetched_epoch >= 0
+                    (cached.leader_epoch != replica.leader_epoch and cached.leader_epoch >= 0)
+                    or cached.last_fetched_epoch >= 0
                     or by_rack
-                ) and (advice := self._advice(replica, want)) is not None:
-                    results.append((want, advice))
+                ) and (advice := self._redirect(replica, cached)) is not None:
+                    results.append((cached, advice))
                     is_urgent = True
                     continue
                 end = log.last_stable_offset if is_committed else log.high_watermark
-                fetched = EMPTY if want.fetch_offset == end else self._read_log(log, want, end)
+                fetched = EMPTY if cached.fetch_offset == end else self._read_log(log, cached, end)
             except Exception as error:  # as in Kafka, the other partitions are still read
-                results.append((want, _failed(replica, want, error)))
+                results.append((cached, _failed(replica, cached, error)))
                 is_urgent = True
                 continue
             if fetched is EMPTY:
                 if (
                     incremental
-                    and log.high_watermark == want.high_watermark
-                    and log.log_start_offset == want.log_start_offset
+                    and log.high_watermark == cached.high_watermark
+                    and log.log_start_offset == cached.log_start_offset
                 ):
                     continue
                 if may_wait:
-                    results.append((want, _IDLE))
+                    results.append((cached, _IDLE))
                     self._has_idle = True
                     continue
-            results.append((want, _data(want, log, fetched, is_committed)))
+            results.append((cached, _data(cached, log, fetched, is_committed)))
         if absent:  # Kafka checks topic ids before partitions
             results += sorted(absent, key=lambda row: row[1].error_code != errors.UNKNOWN_TOPIC_ID)
         self.results = results
         return is_urgent or self._size >= self._request.min_bytes or self._size >= self._max_bytes
 
-    def _read_log(self, log: PartitionLog, want: CachedPartition, end: int) -> FetchData:
+    def _read_log(self, log: PartitionLog, cached: CachedPartition, end: int) -> FetchData:
         """Read a partition up to offset `end`, within the remaining byte limits. Raises KafkaError."""
         size = self._size
         left = max(0, self._max_bytes - size) if size else self._max_bytes
-        limit = want.max_bytes if want.max_bytes < left else left
+        limit = cached.max_bytes if cached.max_bytes < left else left
         fetched = log.read(
-            want.fetch_offset,
+            cached.fetch_offset,
             limit if limit > 0 else 0,
             min_one=not size,
             max_offset=end,
@@ -192,66 +192,69 @@ class _Reading:
         self._size = size + len(fetched.data)
         return fetched
 
-    def _not_found(self, want: CachedPartition, code: int) -> Data:
-        if want.replica is not None:
-            want.name, want.replica = want.replica.topic, None
-        code = self._code(want, code)
-        return (missing if code in _NOT_THERE else unreadable)(want.index, code)
+    def _not_found(self, cached: CachedPartition, code: int) -> Data:
+        if cached.replica is not None:
+            cached.name, cached.replica = cached.replica.topic, None
+        code = self._code(cached, code)
+        return (missing if code in _NOT_THERE else unreadable)(cached.index, code)
 
-    def _code(self, want: CachedPartition, code: int) -> int:
+    def _code(self, cached: CachedPartition, code: int) -> int:
         """Return the error code for a partition.
 
         A topic id that the session knew means a deleted or recreated topic.
         """
-        if code != errors.UNKNOWN_TOPIC_ID or want.name is None:
+        if code != errors.UNKNOWN_TOPIC_ID or cached.name is None:
             return code
         image = self._broker.replicas.image
-        is_replaced = image is not None and want.name in image.topics.by_name
+        is_replaced = image is not None and cached.name in image.topics.by_name
         return errors.INCONSISTENT_TOPIC_ID if is_replaced else errors.UNKNOWN_TOPIC_OR_PARTITION
 
-    def _advice(self, replica: Replica, want: CachedPartition) -> Data | None:
+    def _redirect(self, replica: Replica, cached: CachedPartition) -> Data | None:
         """Return an entry that redirects the client to another replica or an earlier offset, or None. Raises
         KafkaError.
         """
-        if code := replica.check_epoch(max(want.leader_epoch, -1)):
+        if code := replica.check_epoch(max(cached.leader_epoch, -1)):
             raise KafkaError(code)
         data = None
         if self._broker.replicas.selects_by_rack and isinstance(replica, Partition):
-            preferred = self._preferred(replica, want)
+            preferred = self._preferred(replica, cached)
             if preferred != NO_PREFERENCE:
-                data = _data(want, replica.log, EMPTY, self._request.isolation_level)
+                data = _data(cached, replica.log, EMPTY, self._request.isolation_level)
                 data.preferred_read_replica = preferred
                 return data
-        if want.last_fetched_epoch >= 0 and (diverging := diverging_epoch(replica.log, want)) is not None:
-            data = _data(want, replica.log, EMPTY, 0)
+        if cached.last_fetched_epoch >= 0 and (diverging := diverging_epoch(replica.log, cached)) is not None:
+            data = _data(cached, replica.log, EMPTY, 0)
             data.diverging_epoch = diverging
         return data
 
-    def _preferred(self, partition: Partition, want: CachedPartition) -> int:
+    def _preferred(self, partition: Partition, cached: CachedPartition) -> int:
         request, context = self._request, self._context
         if context.api_version < _READ_FROM_FOLLOWERS_SINCE:
             return NO_PREFERENCE
         image = self._broker.replicas.image
-        return preferred_replica(image, partition, request.rack_id, want.fetch_offset, context.listener_name)
+        return preferred_replica(image, partition, request.rack_id, cached.fetch_offset, context.listener_name)
 
-    def _find(self, want: CachedPartition) -> Replica:
+    def _find(self, cached: CachedPartition) -> Replica:
         replicas = self._broker.replicas
         if self._context.api_version >= _READ_FROM_FOLLOWERS_SINCE:
-            return replicas.readable(want.topic, want.index)
-        assert isinstance(want.topic, str)
-        return replicas.at_epoch(want.topic, want.index, max(want.leader_epoch, -1))
+            return replicas.readable(cached.topic, cached.index)
+        assert isinstance(cached.topic, str)
+        return replicas.at_epoch(cached.topic, cached.index, max(cached.leader_epoch, -1))
 
     def response(self) -> FetchResponse:
         """Build the response from the last results, and record in the session what was sent."""
         fetch, context = self.fetch, self._context
         session = fetch.session
         if self._has_idle:
-            for position, (want, data) in enumerate(self.results):
-                if data is _IDLE and want.replica is not None:
-                    self.results[position] = want, _data(want, want.replica.log, EMPTY, self._request.isolation_level)
+            for position, (cached, data) in enumerate(self.results):
+                if data is _IDLE and cached.replica is not None:
+                    self.results[position] = (
+                        cached,
+                        _data(cached, cached.replica.log, EMPTY, self._request.isolation_level),
+                    )
         if session is not None and len(wants := session.wants) > 1:
-            for want, data in self.results:
-                if data.records and (key := (want.topic, want.index)) in wants:
+            for cached, data in self.results:
+                if data.records and (key := (cached.topic, cached.index)) in wants:
                     wants[key] = wants.pop(key)
         return fetch_response(self.results, fetch.session_id, context.api_version, self._broker.replicas.image, context)
 
@@ -304,7 +307,7 @@ class _Reading:
             self.reply.resolve(encoded)
 
 
-def _data(want: CachedPartition, log: PartitionLog, fetched: FetchData, isolation_level: int) -> Data:
+def _data(cached: CachedPartition, log: PartitionLog, fetched: FetchData, isolation_level: int) -> Data:
     aborted: list[Data.AbortedTransaction] | None = [] if isolation_level else None
     if fetched.aborted:
         aborted = [
@@ -312,7 +315,7 @@ def _data(want: CachedPartition, log: PartitionLog, fetched: FetchData, isolatio
             for txn in fetched.aborted
         ]
     return Data(
-        partition_index=want.index,
+        partition_index=cached.index,
         error_code=0,
         high_watermark=log.high_watermark,
         last_stable_offset=log.last_stable_offset,
@@ -322,9 +325,9 @@ def _data(want: CachedPartition, log: PartitionLog, fetched: FetchData, isolatio
     )
 
 
-def _failed(replica: Replica, want: CachedPartition, error: Exception) -> Data:
+def _failed(replica: Replica, cached: CachedPartition, error: Exception) -> Data:
     if isinstance(error, KafkaError):
-        return unreadable(want.index, error.code)
+        return unreadable(cached.index, error.code)
     replica.failed_fetch_count += 1
-    _logger.error("cannot read %s-%d at offset %d", replica.topic, replica.index, want.fetch_offset, exc_info=error)
-    return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
+    _logger.error("cannot read %s-%d at offset %d", replica.topic, replica.index, cached.fetch_offset, exc_info=error)
+    return unreadable(cached.index, errors.UNKNOWN_SERVER_ERROR)

@@ -30,7 +30,7 @@ from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.pending_produce import PendingProduce, Result, accept, must_wait, refuse
-from klamm.server.replication.transaction_partitions import Operation
+from klamm.server.replication.transaction_partitions import TransactionOperation
 
 Topic = ProduceResponse.TopicProduceResponse
 Requested = ProduceRequest.TopicProduceData.PartitionProduceData
@@ -122,11 +122,11 @@ def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: 
     return errors.NONE
 
 
-def _operation(version: int) -> Operation:
+def _operation(version: int) -> TransactionOperation:
     """Return what the leader must ask the transaction coordinator to do before it appends the first batch."""
     if version >= _ADDS_SINCE:
-        return Operation.ADD
-    return Operation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else Operation.VERIFY
+        return TransactionOperation.ADD
+    return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
 
 
 def _attributes(batches: records.RecordBytes | None) -> int:
@@ -280,7 +280,7 @@ def _append(
     requested: Requested,
     acks: int,
     now_ms: int,
-    transaction: tuple[str, Operation] | None,
+    transaction: tuple[str, TransactionOperation] | None,
 ) -> tuple[Partition | None, Outcome]:
     """Append one partition's batches. `transaction` is the transactional id and the operation for its coordinator."""
     partition = None

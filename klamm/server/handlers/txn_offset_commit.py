@@ -22,7 +22,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.handlers.offset_commit import commit_existing
-from klamm.server.replication.transaction_partitions import Operation
+from klamm.server.replication.transaction_partitions import TransactionOperation
 
 Topic = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
 
@@ -64,10 +64,10 @@ def _verify(broker: Broker, version: int, request: TxnOffsetCommitRequest) -> Wo
     return errors.NONE if verification is None else coordinator_error((yield verification))
 
 
-def _operation(version: int) -> Operation:
+def _operation(version: int) -> TransactionOperation:
     if version >= _ADDS_SINCE:
-        return Operation.ADD
-    return Operation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else Operation.VERIFY
+        return TransactionOperation.ADD
+    return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
 
 
 def _as_offset_commit(request: TxnOffsetCommitRequest) -> Work[OffsetCommitRequest]:

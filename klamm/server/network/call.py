@@ -20,7 +20,7 @@ from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.responses import decoded_response, encode_long_response
 from klamm.server.network.routes import KnownHeader, find_route
-from klamm.server.network.split_requests import completed, handle_in_portions
+from klamm.server.network.split_requests import completed, handle_in_chunks
 from klamm.server.quotas.mutations import add_results
 from klamm.server.quotas.throttle import Quota, Usage
 from klamm.server.security.authorizer import Authorization, handle_allowed
@@ -109,7 +109,7 @@ class Call:
             raise
         finally:
             if self._fault is not None:
-                self._fault.has_struck()
+                self._fault.mark_applied()
 
     def serve_decoded(self, request: Message, handler: Callable[[Any], HandlerResult] | None = None) -> Work[Message]:
         """Serve an already decoded request and return the response. `handler`, if given, replaces the route's handler.
@@ -127,7 +127,7 @@ class Call:
             raise KafkaError(errors.NETWORK_EXCEPTION, str(error)) from None
         finally:
             if self._fault is not None:
-                self._fault.has_struck()
+                self._fault.mark_applied()
         if response is None:
             raise KafkaError(errors.REQUEST_TIMED_OUT)
         return (yield from decoded_response(response, self.route, self.context.api_version))
@@ -215,7 +215,7 @@ class Call:
             assert policies.quotas is not None
             topics, default_count = broker.metadata.image.topics, broker.config.int("num.partitions")
             request, self._refused = policies.quotas.admit(context, self._usage, request, topics, default_count)
-        return (yield from handle_in_portions(route, context.api_version, request, handle, self._is_wanted))
+        return (yield from handle_in_chunks(route, context.api_version, request, handle, self._is_wanted))
 
     def _is_wanted(self) -> bool:
         return self.connection is None or self.connection.is_open

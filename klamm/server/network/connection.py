@@ -48,7 +48,7 @@ _PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
-class Hooks(Protocol):
+class ConnectionHooks(Protocol):
     """The interface that a connection needs from the listener that accepted it."""
 
     request_size_max: int
@@ -117,7 +117,7 @@ def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
 class Connection(Stream):
     """The asyncio protocol of one client connection. The module docstring explains ordering and backpressure."""
 
-    def __init__(self, hooks: Hooks, connection_id: int) -> None:
+    def __init__(self, hooks: ConnectionHooks, connection_id: int) -> None:
         super().__init__()
         self._hooks = hooks
         self.id = connection_id

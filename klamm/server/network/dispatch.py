@@ -95,7 +95,7 @@ class Dispatcher:
             route, high = self._route(key, frame)
             if not route.api.low <= version <= high:
                 return _unsupported(route.api, version, high, frame, correlation_id)
-            header = self._session(connection, route, frame)
+            header = self._parse_header(connection, route, frame)
         header.count.requests += 1
         route, broker = header.route, self._broker
         if len(frame) > route.direct_bytes or (
@@ -184,7 +184,7 @@ class Dispatcher:
             return route, route.api.high
         return route, self._broker.highest_version(key, read_request_header(frame).client_id)
 
-    def _session(self, connection: Connection, route: Route, frame: memoryview) -> KnownHeader:
+    def _parse_header(self, connection: Connection, route: Route, frame: memoryview) -> KnownHeader:
         """Parse a request header and cache it on the connection for later requests."""
         key, version, _, client_id, body_at = read_request_header(frame)
         reached = None if self._reached is None else self._reached.of(connection.transport)
@@ -237,10 +237,10 @@ class Dispatcher:
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)
         work = call.handle(body)
         if header.route.is_pipelined:
-            work = self._in_turn(connection.id, work)
+            work = self._after_previous_produce(connection.id, work)
         return self._steps.begin(call.serve(work))
 
-    def _in_turn(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
+    def _after_previous_produce(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Run `work` once the connection's previous Produce request has taken effect, to keep batches in order."""
         before, has_effect = self._produces.get(connection_id), Reply[None]()
         self._produces[connection_id] = has_effect

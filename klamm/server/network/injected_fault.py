@@ -232,7 +232,7 @@ class InjectedFault:
         self._underway = Counter(rule.id for rule in applied)
         faults.underway += self._underway
 
-    def has_struck(self) -> None:
+    def mark_applied(self) -> None:
         """Record that the fault has taken effect. Calling this again does nothing."""
         self._faults.underway -= self._underway
         self._underway.clear()
@@ -283,7 +283,7 @@ class InjectedFault:
         return chunks
 
     def _sent(self, rule: Rule, chunks: Encoded) -> Work[Encoded]:
-        self.has_struck()
+        self.mark_applied()
         effect, connection = effect_on(rule, chunks, self._faults.broker.entropy), self._connection
         delay_ms = 1000 * sum(map(len, chunks)) / effect.bytes_per_s if effect.bytes_per_s else effect.delay_ms
         if delay_ms or effect.is_held:

@@ -28,7 +28,7 @@ _LAST_RESPONSES_MS: Final = 1000
 """How long clients get to read their last responses when the listener closes."""
 
 
-class Server(Protocol):
+class RequestServer(Protocol):
     """The interface of the object that serves a listener's requests, such as `Dispatcher`."""
 
     listener_name: str
@@ -44,7 +44,7 @@ class Server(Protocol):
     def disconnected(self, connection: Connection) -> None: ...
 
 
-class Limits(NamedTuple):
+class ListenerLimits(NamedTuple):
     """A listener's `socket.request.max.bytes` and `connections.max.idle.ms`. An idle limit of 0 or less is disabled."""
 
     request_size_max: int = 104857600
@@ -52,15 +52,18 @@ class Limits(NamedTuple):
 
 
 class Listener:
-    """A listening socket and its connections, for which it implements `Hooks`. `close` also closes the connections."""
+    """A listening socket and its connections, for which it implements `ConnectionHooks`.
+
+    `close` also closes the connections.
+    """
 
     def __init__(
         self,
-        server: Server,
+        server: RequestServer,
         network: Network,
         clock: Clock,
         memory: RequestMemory,
-        limits: Limits,
+        limits: ListenerLimits,
         read_done: Callable[[], None],
         quotas: ConnectionQuotas | None = None,
         *,

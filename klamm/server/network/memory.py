@@ -23,7 +23,7 @@ READ_BYTES: Final = 65536
 """The size of a read while memory is short."""
 
 
-class Holder(Protocol):
+class MemoryHolder(Protocol):
     """A connection with an incomplete request."""
 
     def resume_reading(self) -> None:
@@ -43,11 +43,11 @@ class RequestMemory:
         self.used_bytes = 0
         self._excess_bytes = excess_bytes
         self._clock = clock
-        self._arriving: dict[Holder, int] = {}  # bytes held; the most recent receiver is last
+        self._arriving: dict[MemoryHolder, int] = {}  # bytes held; the most recent receiver is last
         self._arriving_bytes = 0
-        self._waiting: dict[Holder, int] = {}  # missing bytes
+        self._waiting: dict[MemoryHolder, int] = {}  # missing bytes
         self._is_smallest_next = True
-        self._favoured: Holder | None = None
+        self._favoured: MemoryHolder | None = None
         self._silent_ms = 0.0  # how long the favoured connection has been silent
         self._has_grown = False  # whether the favoured request has grown since it was chosen
         self._timer: Timer | None = None
@@ -75,7 +75,7 @@ class RequestMemory:
 
     # -- incomplete requests --
 
-    def hold(self, holder: Holder, size: int, missing: int = 0) -> bool:
+    def hold(self, holder: MemoryHolder, size: int, missing: int = 0) -> bool:
         """Record that an incomplete request holds `size` bytes and needs `missing` more.
 
         Pass 0 for both when it is complete or its connection has closed. Returns False if `holder` must stop reading
@@ -113,7 +113,7 @@ class RequestMemory:
         if waiting and self._timer is None:
             self._timer = self._clock.call_later(SILENCE_MS, self._check_favoured)
 
-    def _resume(self, holder: Holder) -> None:
+    def _resume(self, holder: MemoryHolder) -> None:
         del self._waiting[holder]
         holder.resume_reading()
 

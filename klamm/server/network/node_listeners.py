@@ -23,7 +23,7 @@ from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
 from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
 from klamm.server.network.dispatch import Dispatcher
-from klamm.server.network.listener import Limits, Listener, Server
+from klamm.server.network.listener import Listener, ListenerLimits, RequestServer
 from klamm.server.network.memory import RequestMemory
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.layers import Layers
     from klamm.server.network.connection import Connection
-    from klamm.server.security.guarded_listener import Guard
+    from klamm.server.security.guarded_listener import ListenerGuard
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +55,7 @@ class NodeListeners:
             broker.clock,
             config.int("socket.request.max.bytes"),
         )
-        self._limits = Limits(config.int("socket.request.max.bytes"), config.long("connections.max.idle.ms"))
+        self._limits = ListenerLimits(config.int("socket.request.max.bytes"), config.long("connections.max.idle.ms"))
         names = [endpoint.name for endpoint in config.listeners.broker + config.listeners.controller]
         limits = connection_limits(broker.settings, broker.metadata.image, names)
         self._quotas, self._controller_quotas = (
@@ -72,7 +72,7 @@ class NodeListeners:
         self._reached: ReachedAddresses | None = None
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
-        self._guards: dict[str, Guard | None] = {}
+        self._guards: dict[str, ListenerGuard | None] = {}
         self._is_admitting = False
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
@@ -87,7 +87,7 @@ class NodeListeners:
             reached = self._reached = self._reached or ReachedAddresses(
                 self._broker.node_id, port_mapping_sources(RealDisk())
             )
-        server: Server = Dispatcher(self._broker, endpoint.name, kind, self._steps, reached, hint)
+        server: RequestServer = Dispatcher(self._broker, endpoint.name, kind, self._steps, reached, hint)
         guard = None
         if endpoint.security_protocol != PLAINTEXT:
             from klamm.server.security.guarded_listener import guard_of
@@ -125,7 +125,7 @@ class NodeListeners:
         return [*self._controllers, *self._brokers.values()]
 
     @property
-    def guards(self) -> dict[str, Guard | None]:
+    def guards(self) -> dict[str, ListenerGuard | None]:
         """The TLS and SASL state of each open listener by name, or None for a PLAINTEXT listener."""
         return {listener.name: self._guards[listener.name] for listener in self.all}
 
@@ -142,7 +142,7 @@ class NodeListeners:
         for listener in self._controllers:
             listener.resume()
         for endpoint in self._broker.config.listeners.controller:
-            if with_fixed_ports is (endpoint.port != 0) and not self._would_be_a_way_in(endpoint):
+            if with_fixed_ports is (endpoint.port != 0) and not self._would_bypass_security(endpoint):
                 listener = self._new(endpoint, apis.CONTROLLER)
                 self._controllers.append(listener)
                 ports[endpoint.name] = await self._start_for_controllers(listener, endpoint)
@@ -165,7 +165,7 @@ class NodeListeners:
                     log.warning("other nodes may not find this controller: port %d of the last start is in use", last)
         return await listener.start(host, endpoint.port)
 
-    def _would_be_a_way_in(self, endpoint: ConfiguredEndpoint) -> bool:
+    def _would_bypass_security(self, endpoint: ConfiguredEndpoint) -> bool:
         """Return whether this automatically added listener would let clients bypass another listener's TLS or SASL."""
         config = self._broker.config
         is_added = config.has_added_listener and endpoint == config.listeners.controller[-1]

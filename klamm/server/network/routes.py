@@ -15,7 +15,7 @@ from klamm.kproto.catalog import message_class
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.schema import Message, Struct
 from klamm.runtime.reply import Reply
-from klamm.server.network.api_table import SMALL_FRAME_BYTES, Responder, Row, find_row
+from klamm.server.network.api_table import SMALL_FRAME_BYTES, ApiRow, Responder, find_row
 from klamm.server.network.policies import NO_POLICIES
 from klamm.system.descriptors import DESCRIPTORS
 
@@ -82,7 +82,7 @@ class Route:
         "tagged_from",
     )
 
-    def __init__(self, row: Row, key: int, listener: int) -> None:
+    def __init__(self, row: ApiRow, key: int, listener: int) -> None:
         api = self.api = APIS[key]
         self.row = row
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 ELEMENTS_PER_STEP: Final = 32
 
 
-def handle_in_portions(
+def handle_in_chunks(
     route: Route,
     version: int,
     request: Any,

@@ -29,7 +29,7 @@ KEYS: Final = frozenset({PRODUCER, CONSUMER, TIME, MUTATIONS})
 _RATES_KEPT: Final = 10_000
 """Once this many rates are tracked, those of inactive clients are dropped."""
 
-Limits = Mapping["QuotaEntity", Mapping[str, float]]
+QuotaLimits = Mapping["QuotaEntity", Mapping[str, float]]
 
 
 class Windows(NamedTuple):
@@ -46,7 +46,7 @@ class _Client(NamedTuple):
     client_id: str
 
 
-def limit_of(limits: Limits, key: str, user: str, client_id: str) -> tuple[_Client, float] | None:
+def limit_of(limits: QuotaLimits, key: str, user: str, client_id: str) -> tuple[_Client, float] | None:
     """Return the most specific quota for a client as (who shares it, limit), or None if there is none."""
     for entity, shared_by in (
         (((CLIENT_ID, client_id), (USER, user)), _Client(user, client_id)),
@@ -67,7 +67,12 @@ class MetadataQuotas:
     """Implements `ClientQuotas` with the quotas from the metadata."""
 
     def __init__(
-        self, clock: Clock, limits: Callable[[], Limits], windows: Windows, mutations: Windows, is_lenient: bool = False
+        self,
+        clock: Clock,
+        limits: Callable[[], QuotaLimits],
+        windows: Windows,
+        mutations: Windows,
+        is_lenient: bool = False,
     ) -> None:
         """With `is_lenient`, a fetch that exceeds the quota still gets its records, and the client is
         throttled after.

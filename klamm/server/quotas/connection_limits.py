@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from klamm.metadata.image.client_quotas import IP
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.server.config.broker_rules import connection_overrides
-from klamm.server.quotas.connection_quotas import Limit, Limits, canonical
+from klamm.server.quotas.connection_quotas import ConnectionLimit, ConnectionLimits, canonical
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from klamm.server.config.settings import Settings
 
 
-def connection_limits(settings: Settings, image: MetadataImage, listeners: Iterable[str]) -> Limits:
+def connection_limits(settings: Settings, image: MetadataImage, listeners: Iterable[str]) -> ConnectionLimits:
     """Return the connection limits of the broker and of the named listeners."""
     layers = settings.layers(image, BROKER_RESOURCE, "")
-    broker = Limit(layers.integer("max.connections"), layers.integer("max.connection.creation.rate"))
+    broker = ConnectionLimit(layers.integer("max.connections"), layers.integer("max.connection.creation.rate"))
     overrides = layers.broker_value("max.connections.per.ip.overrides")
-    return Limits(
+    return ConnectionLimits(
         broker,
         {name: _limit_of(layers, name, broker) for name in listeners},
         layers.integer("max.connections.per.ip"),
@@ -34,12 +34,12 @@ def connection_limits(settings: Settings, image: MetadataImage, listeners: Itera
     )
 
 
-def _limit_of(layers: Layers, listener: str, broker: Limit) -> Limit:
+def _limit_of(layers: Layers, listener: str, broker: ConnectionLimit) -> ConnectionLimit:
     """Return a listener's limit. `listener.name.NAME.KEY` overrides the broker-wide KEY."""
     prefix = f"listener.name.{listener.lower()}"
     connections = layers.broker_text(f"{prefix}.max.connections")
     rate = layers.broker_text(f"{prefix}.max.connection.creation.rate")
-    return Limit(
+    return ConnectionLimit(
         broker.connections if connections is None else int(connections),
         broker.rate if rate is None else int(rate),
     )

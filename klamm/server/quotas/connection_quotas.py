@@ -30,18 +30,18 @@ _RATES_KEPT: Final = 1000
 """Once this many addresses are tracked, the rates of inactive ones are dropped."""
 
 
-class Limit(NamedTuple):
+class ConnectionLimit(NamedTuple):
     """The `max.connections` and `max.connection.creation.rate` of a broker or listener."""
 
     connections: int = UNLIMITED
     rate: int = UNLIMITED
 
 
-class Limits(NamedTuple):
+class ConnectionLimits(NamedTuple):
     """All connection limits of a node. A listener that is not in `listeners` has the broker's limit."""
 
-    broker: Limit = Limit()
-    listeners: Mapping[str, Limit] = {}
+    broker: ConnectionLimit = ConnectionLimit()
+    listeners: Mapping[str, ConnectionLimit] = {}
     per_address: int = UNLIMITED
     overrides: Mapping[str, int] = {}
     """Overrides of `per_address` for individual hosts."""
@@ -66,8 +66,8 @@ class Acceptor(Protocol):
 class _Listener:
     """The connection count and creation rate of one listener."""
 
-    def __init__(self, door: Acceptor, rate: Rate) -> None:
-        self.door = door
+    def __init__(self, acceptor: Acceptor, rate: Rate) -> None:
+        self.acceptor = acceptor
         self.count = 0
         self.rate = rate
         self.is_paused = False
@@ -82,7 +82,7 @@ class ConnectionQuotas:
     def __init__(
         self,
         clock: Clock,
-        limits: Limits = Limits(),  # noqa: B008, it cannot be changed
+        limits: ConnectionLimits = ConnectionLimits(),  # noqa: B008, it cannot be changed
         *,
         inter_broker: str = "",
         window_count: int = 11,
@@ -103,7 +103,7 @@ class ConnectionQuotas:
     def _new_rate(self) -> Rate:
         return Rate(self._window_count, self._window_ms)
 
-    def reconfigure(self, limits: Limits) -> None:
+    def reconfigure(self, limits: ConnectionLimits) -> None:
         """Apply new limits, including to connections that are already open."""
         self._limits = limits
         self._overrides = {address: n for host, n in limits.overrides.items() if (address := canonical(host))}
@@ -127,9 +127,9 @@ class ConnectionQuotas:
 
     # -- listeners --
 
-    def add(self, name: str, door: Acceptor) -> None:
+    def add(self, name: str, acceptor: Acceptor) -> None:
         """Start tracking a listener that has opened."""
-        self._listeners[name] = _Listener(door, self._new_rate())
+        self._listeners[name] = _Listener(acceptor, self._new_rate())
 
     def remove(self, name: str) -> None:
         """Stop tracking a closed listener. Its connections count until they close."""
@@ -208,7 +208,7 @@ class ConnectionQuotas:
 
     # -- limits --
 
-    def _limit_of(self, name: str) -> Limit:
+    def _limit_of(self, name: str) -> ConnectionLimit:
         return self._limits.listeners.get(name, self._limits.broker)
 
     def _is_protected(self, name: str) -> bool:
@@ -229,9 +229,9 @@ class ConnectionQuotas:
             if listener.timer is None and now_ms - listener.warned_ms >= _WARN_AGAIN_MS:
                 listener.warned_ms = now_ms
                 log.warning("listener %s accepts no more connections for now: max.connections reached", name)
-            listener.door.pause()
+            listener.acceptor.pause()
         else:
-            listener.door.resume()
+            listener.acceptor.resume()
 
     def _check_all(self) -> None:
         for name, listener in self._listeners.items():
@@ -247,7 +247,7 @@ class ConnectionQuotas:
         for listener in sorted(unprotected, key=lambda each: -each.count):
             count = min(excess, listener.count)
             if count:
-                listener.door.shrink(listener.count - count)
+                listener.acceptor.shrink(listener.count - count)
             excess -= count
 
 

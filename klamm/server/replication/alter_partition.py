@@ -29,7 +29,7 @@ Topic = AlterPartitionRequest.TopicData
 Result = AlterPartitionResponse.TopicData.PartitionData
 
 
-class IsrChanges:
+class AlterPartitionManager:
     """The queue of pending ISR changes, like Kafka's AlterPartitionManager. `applied` is called after each response."""
 
     def __init__(

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
 
 
-class Address(NamedTuple):
+class NodeAddress(NamedTuple):
     """The address of a broker on one listener."""
 
     node_id: int
@@ -30,7 +30,7 @@ def current_leader(image: MetadataImage | None, topic: str | bytes, index: int) 
     return (-1, -1) if partition is None else (partition.leader, partition.leader_epoch)
 
 
-def address_of(image: MetadataImage | None, broker_id: int, context: RequestContext) -> Address | None:
+def address_of(image: MetadataImage | None, broker_id: int, context: RequestContext) -> NodeAddress | None:
     """Return a broker's address for a client, or None if the broker is fenced or lacks the client's listener."""
     broker = None if image is None else image.cluster.brokers.get(broker_id)
     if broker is None or broker.fenced:
@@ -39,4 +39,4 @@ def address_of(image: MetadataImage | None, broker_id: int, context: RequestCont
     if endpoint is None:
         return None
     host, port = located(context.reached, broker_id, endpoint.host, endpoint.port)
-    return Address(broker_id, host, port, broker.rack)
+    return NodeAddress(broker_id, host, port, broker.rack)

@@ -37,7 +37,7 @@ class State(enum.Enum):
     """The partition is not fetched until the metadata has a new leader epoch."""
 
 
-class Following:
+class FetchState:
     """The fetch state of one partition, including its next offset and leader epoch.
 
     `lag` is the distance to the high watermark in the last response, or None before the first response.
@@ -73,11 +73,11 @@ class Following:
         self.lag = None
 
 
-def begin(leader_epoch: int, latest_epoch: int, log_end_offset: int, high_watermark: int) -> Following:
+def begin(leader_epoch: int, latest_epoch: int, log_end_offset: int, high_watermark: int) -> FetchState:
     """Return a follower's initial state. A log without epochs is trusted only up to its high watermark."""
     if latest_epoch >= 0:
-        return Following(leader_epoch, log_end_offset, latest_epoch, State.FETCHING)
-    return Following(leader_epoch, high_watermark, -1, State.TRUNCATING)
+        return FetchState(leader_epoch, log_end_offset, latest_epoch, State.FETCHING)
+    return FetchState(leader_epoch, high_watermark, -1, State.TRUNCATING)
 
 
 class Truncation(NamedTuple):
@@ -124,7 +124,7 @@ def restart(own_end: int, leader_start: int, leader_end: int) -> Restart:
     return Restart(max(own_end, leader_start), leader_start > own_end)
 
 
-class Verdict(enum.Enum):
+class ErrorAction(enum.Enum):
     """How to handle a partition's error."""
 
     RETRY_LATER = "retry later"
@@ -134,16 +134,16 @@ class Verdict(enum.Enum):
     FAIL = "fail"
 
 
-def judge(code: int, fetch_epoch: int, leader_epoch: int) -> Verdict:
+def action_for_error(code: int, fetch_epoch: int, leader_epoch: int) -> ErrorAction:
     """Decide how to handle an error of a fetch sent in `fetch_epoch`, when the partition is now in `leader_epoch`.
 
     A follower that is fenced in the newest epoch that it knows does not retry, but waits for new metadata.
     """
     if code == errors.OFFSET_OUT_OF_RANGE:
-        return Verdict.ASK_OFFSETS
+        return ErrorAction.ASK_OFFSETS
     if code == errors.FENCED_LEADER_EPOCH and fetch_epoch >= leader_epoch:
-        return Verdict.FAIL
-    return Verdict.RETRY_LATER
+        return ErrorAction.FAIL
+    return ErrorAction.RETRY_LATER
 
 
 def fetch_version(metadata_version: int) -> int:

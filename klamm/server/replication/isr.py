@@ -85,7 +85,7 @@ class IsrChange(NamedTuple):
     leader_recovery_state: int = RECOVERED
 
 
-class Pending(NamedTuple):
+class PendingIsrChange(NamedTuple):
     """A change that the controller has not confirmed yet. `added` is the joining replica, or None for a shrink."""
 
     change: IsrChange
@@ -124,7 +124,7 @@ class Replication:
         self.maximal_isr: tuple[int, ...] = ()
         self.min_isr = 1
         """`min.insync.replicas`, but at most the number of replicas."""
-        self.pending: Pending | None = None
+        self.pending: PendingIsrChange | None = None
         self.recovery_state = RECOVERED
 
     # -- from the metadata --
@@ -239,7 +239,7 @@ class Replication:
     def _propose(self, isr: tuple[int, ...], epoch: int, added: int | None) -> IsrChange:
         with_epochs = tuple((i, epoch if i == self.local_id else self._epoch_of(i)) for i in isr)
         change = IsrChange(with_epochs, self.leader_epoch, self.partition_epoch, self.recovery_state)
-        self.pending = Pending(change, added)
+        self.pending = PendingIsrChange(change, added)
         if added is not None:
             self.maximal_isr = isr
         return change

@@ -16,7 +16,7 @@ from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.runtime.timers import Timers
 from klamm.server.replication import following
 from klamm.server.replication.fetched_partition import Data, FetchedPartition, Key, Position
-from klamm.server.replication.following import State, Verdict
+from klamm.server.replication.following import ErrorAction, State
 from klamm.server.replication.leader_offsets import LeaderOffsets
 from klamm.tuples import NamedTuple
 
@@ -64,16 +64,16 @@ class FetcherDependencies(NamedTuple):
 class ReplicaFetcher:
     """Fetcher number `index` of those that fetch from broker `leader_id`."""
 
-    def __init__(self, ports: FetcherDependencies, leader_id: int, index: int) -> None:
-        self._ports = ports
+    def __init__(self, dependencies: FetcherDependencies, leader_id: int, index: int) -> None:
+        self._dependencies = dependencies
         self._leader_id = leader_id
-        self._client_id = f"broker-{ports.node_id}-fetcher-{index}"
+        self._client_id = f"broker-{dependencies.node_id}-fetcher-{index}"
         self.requests = 0
         # A fetch session lasts as long as the connection.
-        self._channel = ports.brokers.open(
-            leader_id, self._client_id, ports.settings.socket_timeout_ms, is_negotiating=False
+        self._channel = dependencies.brokers.open(
+            leader_id, self._client_id, dependencies.settings.socket_timeout_ms, is_negotiating=False
         )
-        self._offsets = LeaderOffsets(ports.node_id, self._channel)
+        self._offsets = LeaderOffsets(dependencies.node_id, self._channel)
         self._partitions: dict[Key, FetchedPartition] = {}
         self._changed: dict[Key, FetchedPartition] = {}
         """Partitions whose position is not in the fetch session yet."""
@@ -82,7 +82,7 @@ class ReplicaFetcher:
         self._session_id = self._session_epoch = 0
         self._is_in_flight = self._is_closed = False
         self._writes = 0
-        self._delays: Timers[FetchedPartition, None] = Timers(ports.brokers.clock, self._end_delays)
+        self._delays: Timers[FetchedPartition, None] = Timers(dependencies.brokers.clock, self._end_delays)
         self._retry_timer: Timer | None = None
 
     # -- partitions --
@@ -154,7 +154,7 @@ class ReplicaFetcher:
         self._send()
 
     def _send(self) -> None:
-        ports, settings = self._ports, self._ports.settings
+        dependencies, settings = self._dependencies, self._dependencies.settings
         is_full = self._session_id == 0
         topics: dict[bytes, FetchRequest.FetchTopic] = {}
         for key, fetched in (self._partitions if is_full else self._changed).items():
@@ -174,7 +174,9 @@ class ReplicaFetcher:
         self._changed.clear()
         self._forgotten.clear()
         request = FetchRequest(
-            replica_state=FetchRequest.ReplicaState(replica_id=ports.node_id, replica_epoch=ports.broker_epoch()),
+            replica_state=FetchRequest.ReplicaState(
+                replica_id=dependencies.node_id, replica_epoch=dependencies.broker_epoch()
+            ),
             max_wait_ms=settings.wait_max_ms,
             min_bytes=settings.min_bytes,
             max_bytes=settings.response_max_bytes,
@@ -189,7 +191,7 @@ class ReplicaFetcher:
         self._is_in_flight = True
         self.requests += 1
         try:
-            self._channel.send(request, ports.fetch_version()).then(self._received)
+            self._channel.send(request, dependencies.fetch_version()).then(self._received)
         except Exception as error:
             log.exception("%s: cannot send a fetch request to broker %d", self._client_id, self._leader_id)
             self._received(error)
@@ -228,7 +230,7 @@ class ReplicaFetcher:
     def _continue(self) -> None:
         """Wake requests that wait for the fetched records. Errors there do not stop the fetcher."""
         try:
-            self._ports.read_done()
+            self._dependencies.read_done()
         finally:
             self.wake()
 
@@ -241,8 +243,8 @@ class ReplicaFetcher:
 
     def _retry(self) -> None:
         if self._retry_timer is None:
-            backoff_ms = self._ports.settings.backoff_ms
-            self._retry_timer = self._ports.brokers.clock.call_later(backoff_ms, self._retry_now)
+            backoff_ms = self._dependencies.settings.backoff_ms
+            self._retry_timer = self._dependencies.brokers.clock.call_later(backoff_ms, self._retry_now)
 
     def _retry_now(self) -> None:
         self._retry_timer = None
@@ -259,7 +261,7 @@ class ReplicaFetcher:
             return
         written: Reply[None] | None = None
         if data.records:
-            quota, partition = self._ports.quota, fetched.partition
+            quota, partition = self._dependencies.quota, fetched.partition
             if quota.is_throttled(partition.topic, partition.index):
                 quota.record(len(data.records))
             written = fetched.append(data)
@@ -289,13 +291,13 @@ class ReplicaFetcher:
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:
         topic, index, sent = fetched.partition.topic, fetched.partition.index, fetched.sent
         log.info("%s: fetch of %s-%d failed: %s", self._client_id, topic, index, errors.name_of(code))
-        verdict = following.judge(code, sent[0] if sent is not None else -1, fetched.state.leader_epoch)
-        if verdict is Verdict.FAIL:
+        verdict = following.action_for_error(code, sent[0] if sent is not None else -1, fetched.state.leader_epoch)
+        if verdict is ErrorAction.FAIL:
             log.warning("stopped fetching %s-%d: its leader has a newer epoch than the metadata here", topic, index)
             fetched.state.state = State.FAILED
             self._leave_session(fetched)
-        elif verdict is Verdict.RETRY_LATER:
-            self._delay(fetched, self._ports.settings.backoff_ms)
+        elif verdict is ErrorAction.RETRY_LATER:
+            self._delay(fetched, self._dependencies.settings.backoff_ms)
         else:
             fetched.state.state = State.TRUNCATING
             self._leave_session(fetched)
@@ -306,7 +308,7 @@ class ReplicaFetcher:
         if self._partitions.get(fetched.key) is not fetched:
             return
         if offsets is None:
-            self._delay(fetched, self._ports.settings.backoff_ms)
+            self._delay(fetched, self._dependencies.settings.backoff_ms)
             return
         self._guarded(fetched, partial(self._restart_at, fetched, *offsets))
         self.wake()
@@ -326,7 +328,10 @@ class ReplicaFetcher:
 
     def _failed(self, fetched: FetchedPartition, error: Exception) -> None:
         """Schedule a restart from the log's state at that time, because the failed operation may be partly done."""
-        name, delay_ms = f"{fetched.partition.topic}-{fetched.partition.index}", float(self._ports.settings.backoff_ms)
+        name, delay_ms = (
+            f"{fetched.partition.topic}-{fetched.partition.index}",
+            float(self._dependencies.settings.backoff_ms),
+        )
         if isinstance(error, KafkaError):
             # A torn batch may be complete in the next response. After a directory failure, new metadata stops the
             # fetch.
@@ -355,7 +360,7 @@ class ReplicaFetcher:
 
     def _throttle(self) -> None:
         """Delay throttled replicas that are not in sync while `follower.replication.throttled.rate` is exceeded."""
-        quota = self._ports.quota
+        quota = self._dependencies.quota
         if quota.rate_max == float("inf") or not quota.is_exceeded():
             return
         for fetched in list(self._partitions.values()):

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 class ReplicaFetchers:
     """Distributes followed partitions among fetchers."""
 
-    def __init__(self, ports: FetcherDependencies, fetchers_per_leader: int) -> None:
-        self._ports = ports
+    def __init__(self, dependencies: FetcherDependencies, fetchers_per_leader: int) -> None:
+        self._dependencies = dependencies
         self._per_leader = fetchers_per_leader
         self._fetchers: dict[tuple[int, int], ReplicaFetcher] = {}
         """The fetchers by (leader id, fetcher number)."""
@@ -37,7 +37,7 @@ class ReplicaFetchers:
             self.unfollow(key)
         fetcher = self._fetchers.get(fetcher_id)
         if fetcher is None:
-            fetcher = self._fetchers[fetcher_id] = ReplicaFetcher(self._ports, *fetcher_id)
+            fetcher = self._fetchers[fetcher_id] = ReplicaFetcher(self._dependencies, *fetcher_id)
         self._assigned[key] = fetcher_id
         fetcher.add(partition)
 

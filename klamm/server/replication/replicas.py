@@ -47,13 +47,13 @@ class Replicas(ReplicaIndex):
     """All replicas on this broker. Without `ReplicationDependencies`, it does not replicate with other brokers."""
 
     def __init__(
-        self, node_id: int, log_dirs: LogDirs, settings: Settings, ports: ReplicationDependencies | None = None
+        self, node_id: int, log_dirs: LogDirs, settings: Settings, dependencies: ReplicationDependencies | None = None
     ) -> None:
         super().__init__()
         self._node_id = node_id
         self._log_dirs = log_dirs
         self._settings = settings
-        self._context = ReplicationContext(node_id, settings, log_dirs.runtime.clock, ports)
+        self._context = ReplicationContext(node_id, settings, log_dirs.runtime.clock, dependencies)
         self._leadership = Leadership(node_id, settings, self._context)
         self._lane = Lane(log_dirs.runtime.steps)
         self._applied_offset = -1

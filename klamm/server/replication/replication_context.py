@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.config.settings import Settings
     from klamm.server.network.controller_channel import ControllerClient
-    from klamm.server.replication.alter_partition import IsrChanges
+    from klamm.server.replication.alter_partition import AlterPartitionManager
     from klamm.server.replication.followed_partition import FollowedPartition
     from klamm.server.replication.isr import IsrChange
     from klamm.server.replication.partition import Partition
@@ -48,12 +48,14 @@ class ReplicationDependencies(NamedTuple):
 class ReplicationContext:
     """The `PartitionContext` of all partitions of one broker. `image` is replaced with every metadata change."""
 
-    def __init__(self, node_id: int, settings: Settings, clock: Clock, ports: ReplicationDependencies | None) -> None:
+    def __init__(
+        self, node_id: int, settings: Settings, clock: Clock, dependencies: ReplicationDependencies | None
+    ) -> None:
         self.image: MetadataImage | None = None
         self.clock = clock
         self._node_id = node_id
         self._settings = settings
-        self._ports = ports
+        self._dependencies = dependencies
         self._to_wake: list[Wakeable] = []
         self._wakes_soon = False
         name = self._text("inter.broker.listener.name") or self._text("security.inter.broker.protocol") or ""
@@ -70,13 +72,13 @@ class ReplicationContext:
             window_ms=self._int("alter.log.dirs.replication.quota.window.size.seconds") * 1000,
         )
         """The throttle for moves between log directories; it applies to all replicas."""
-        self._isr_changes: IsrChanges | None = None
+        self._isr_changes: AlterPartitionManager | None = None
         self._fetchers: ReplicaFetchers | None = None
         """`_isr_changes` and `_fetchers` are created on first use, because a single broker needs neither."""
         self._timer: Timer | None = None
         self._is_closed = False
 
-    def _new_fetchers(self, ports: ReplicationDependencies) -> ReplicaFetchers:
+    def _new_fetchers(self, dependencies: ReplicationDependencies) -> ReplicaFetchers:
         with importing():
             from klamm.server.network.broker_channels import BrokerChannels
             from klamm.server.replication.following import fetch_version
@@ -91,16 +93,16 @@ class ReplicationContext:
             backoff_ms=self._int("replica.fetch.backoff.ms"),
             socket_timeout_ms=self._int("replica.socket.timeout.ms"),
         )
-        fetcher_ports = FetcherDependencies(
+        fetcher_dependencies = FetcherDependencies(
             self._node_id,
-            BrokerChannels(ports.channels, self.endpoint),
+            BrokerChannels(dependencies.channels, self.endpoint),
             settings,
-            ports.broker_epoch,
+            dependencies.broker_epoch,
             lambda: fetch_version((self.image or EMPTY).metadata_version),
             self.follower_quota,
             self.read_done,
         )
-        return ReplicaFetchers(fetcher_ports, self._int("num.replica.fetchers"))
+        return ReplicaFetchers(fetcher_dependencies, self._int("num.replica.fetchers"))
 
     # -- settings --
 
@@ -222,16 +224,16 @@ class ReplicationContext:
     # -- requests to other nodes --
 
     def broker_epoch(self) -> int:
-        return UNKNOWN if self._ports is None else self._ports.broker_epoch()
+        return UNKNOWN if self._dependencies is None else self._dependencies.broker_epoch()
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
         """Request an ISR change from the controller."""
-        if self._isr_changes is None and (ports := self._ports) is not None and not self._is_closed:
+        if self._isr_changes is None and (dependencies := self._dependencies) is not None and not self._is_closed:
             with importing():
-                from klamm.server.replication.alter_partition import IsrChanges
+                from klamm.server.replication.alter_partition import AlterPartitionManager
 
-            self._isr_changes = IsrChanges(
-                ports.controller, self.clock, self._node_id, ports.broker_epoch, self.read_done
+            self._isr_changes = AlterPartitionManager(
+                dependencies.controller, self.clock, self._node_id, dependencies.broker_epoch, self.read_done
             )
         if self._isr_changes is not None:
             self._isr_changes.propose(partition, change)
@@ -242,8 +244,8 @@ class ReplicationContext:
 
     def follow(self, partition: FollowedPartition) -> None:
         """Fetch `partition` from its current leader."""
-        if self._fetchers is None and self._ports is not None:
-            self._fetchers = self._new_fetchers(self._ports)
+        if self._fetchers is None and self._dependencies is not None:
+            self._fetchers = self._new_fetchers(self._dependencies)
         if self._fetchers is not None:
             self._fetchers.follow(partition)
 

@@ -32,7 +32,7 @@ TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
 _CLIENT_ID: Final = "klamm-node-transactions"
 
 
-class Operation(Enum):
+class TransactionOperation(Enum):
     """What the broker asks the coordinator to do, which depends on the version of the client's request."""
 
     VERIFY = auto()
@@ -48,7 +48,7 @@ class _Transaction:
 
     __slots__ = ("operation", "partitions", "producer")
 
-    def __init__(self, producer: tuple[int, int], operation: Operation) -> None:
+    def __init__(self, producer: tuple[int, int], operation: TransactionOperation) -> None:
         self.producer, self.operation = producer, operation
         self.partitions: dict[tuple[str, int], Reply[int]] = {}
 
@@ -65,7 +65,7 @@ class _Transaction:
             transactional_id=transactional_id,
             producer_id=producer_id,
             producer_epoch=epoch,
-            verify_only=self.operation is not Operation.ADD,
+            verify_only=self.operation is not TransactionOperation.ADD,
             topics=list(topics.values()),
         )
 
@@ -97,7 +97,11 @@ class TransactionPartitions:
         self._coordinators: dict[int, _Coordinator] = {}
 
     def ask(
-        self, transactional_id: str, producer: tuple[int, int], partition: tuple[str, int], operation: Operation
+        self,
+        transactional_id: str,
+        producer: tuple[int, int],
+        partition: tuple[str, int],
+        operation: TransactionOperation,
     ) -> Reply[int]:
         """Verify or add a partition in a transaction. `producer` is (producer id, epoch).
 
@@ -191,7 +195,7 @@ def _resolve(transaction: _Transaction, row: AddPartitionsToTxnResponse.AddParti
             code = result.partition_error_code
             if code == errors.PRODUCER_FENCED:
                 code = errors.INVALID_PRODUCER_EPOCH  # the code that producers expect
-            elif code == errors.TRANSACTION_ABORTABLE and transaction.operation is Operation.VERIFY:
+            elif code == errors.TRANSACTION_ABORTABLE and transaction.operation is TransactionOperation.VERIFY:
                 code = errors.INVALID_TXN_STATE
             reply = transaction.partitions.get((topic.name, result.partition_index))
             if reply is not None:

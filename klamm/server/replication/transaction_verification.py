@@ -13,7 +13,7 @@ from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply
-from klamm.server.replication.transaction_partitions import Operation
+from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class NotVerified(KafkaError):
         self.client_message = client_message
 
 
-class Retries(NamedTuple):
+class RetryLimits(NamedTuple):
     """The backoff and time limit for retries while the producer's previous transaction is still completing."""
 
     backoff_ms: float
@@ -54,7 +54,7 @@ class _Waiting(NamedTuple):
     """A batch that is waiting for verification. `batch` is a copy, because the connection reuses its buffer."""
 
     transactional_id: str
-    operation: Operation
+    operation: TransactionOperation
     batch: memoryview
     acks: int
     later: Reply[Appended]
@@ -78,7 +78,7 @@ class TransactionVerification:
         partitions: TransactionPartitions,
         settings: Settings,
         runtime: Runtime,
-        retries: Retries,
+        retries: RetryLimits,
     ) -> None:
         self._replicas, self._partitions, self._settings = replicas, partitions, settings
         self._runtime, self._clock = runtime, runtime.clock
@@ -89,14 +89,18 @@ class TransactionVerification:
         self._partitions.close()
 
     def verify(
-        self, partition: Partition, transactional_id: str, producer: tuple[int, int, int], operation: Operation
+        self,
+        partition: Partition,
+        transactional_id: str,
+        producer: tuple[int, int, int],
+        operation: TransactionOperation,
     ) -> Reply[int] | None:
         """Verify that `producer` (id, epoch, first sequence number) may begin a transaction in a partition.
 
         Returns None if it may append now, or else a reply that resolves with an error code.
         """
         producer_id, epoch, sequence = producer
-        adds = operation is Operation.ADD
+        adds = operation is TransactionOperation.ADD
         state = partition.log.producers.begin_verification(
             producer_id, epoch, sequence, self._runtime.kafka_clock.time_ms(), begins_at_zero=adds
         )
@@ -118,7 +122,7 @@ class TransactionVerification:
         self,
         partition: Partition,
         transactional_id: str,
-        operation: Operation,
+        operation: TransactionOperation,
         batch: memoryview,
         acks: int,
     ) -> Appended | Reply[Appended]:
@@ -151,7 +155,7 @@ class TransactionVerification:
         """Append or reject the waiting batches with this epoch, in order, now that the verification has a result."""
         queue = self._queues[key]
         is_late = self._clock.monotonic_ms() - begun_ms >= self._retries.max_ms
-        if result == errors.CONCURRENT_TRANSACTIONS and queue[0].operation is Operation.ADD and not is_late:
+        if result == errors.CONCURRENT_TRANSACTIONS and queue[0].operation is TransactionOperation.ADD and not is_late:
             self._clock.call_later(self._retries.backoff_ms, partial(self._ask_again, key, begun_ms))
             return
         while queue:  # further batches may arrive meanwhile
@@ -211,11 +215,11 @@ def _producer(batch: memoryview) -> tuple[int, int, int]:
     return producer_id, epoch, sequence
 
 
-def _refusal(code: int, operation: Operation) -> NotVerified:
+def _refusal(code: int, operation: TransactionOperation) -> NotVerified:
     """Translate a coordinator error for a Produce response. Old clients do not retry all coordinator errors."""
     if code == errors.INVALID_TXN_STATE:
         return NotVerified(code, "Partition was not added to the transaction")
-    if code in _TO_RETRY or (code == errors.CONCURRENT_TRANSACTIONS and operation is not Operation.ADD):
+    if code in _TO_RETRY or (code == errors.CONCURRENT_TRANSACTIONS and operation is not TransactionOperation.ADD):
         reason = f"the transaction cannot be verified: {errors.name_of(code)}"
         return NotVerified(errors.NOT_ENOUGH_REPLICAS, reason)
     return NotVerified(code)

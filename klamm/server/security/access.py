@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.server.security.permissions import Authorizer
 
 
-class Check(NamedTuple):
+class AccessCheck(NamedTuple):
     """One permission that a request needs. Without it, the request or the affected element is denied."""
 
     operation: Operation
@@ -42,7 +42,7 @@ class Check(NamedTuple):
     """Removes what the client may not see from the response. It is called even if this check denied nothing."""
 
 
-Access = tuple[Check, ...]
+Access = tuple[AccessCheck, ...]
 """The checks of an API, in the order in which they run."""
 
 NO_CHECK: Final[Access] = ()
@@ -50,11 +50,11 @@ NO_CHECK: Final[Access] = ()
 
 
 def on_cluster(operation: Operation, *, instead: tuple[Operation, ResourceType] | None = None) -> Access:
-    return (Check(operation, ResourceType.CLUSTER, instead=instead),)
+    return (AccessCheck(operation, ResourceType.CLUSTER, instead=instead),)
 
 
 def on_group(operation: Operation, field: str = "group_id") -> Access:
-    return (Check(operation, ResourceType.GROUP, field),)
+    return (AccessCheck(operation, ResourceType.GROUP, field),)
 
 
 def on_topics(
@@ -64,9 +64,9 @@ def on_topics(
     listed: str = "",
     instead: tuple[Operation, ResourceType] | None = None,
 ) -> Access:
-    return (Check(operation, ResourceType.TOPIC, field, listed, instead),)
+    return (AccessCheck(operation, ResourceType.TOPIC, field, listed, instead),)
 
 
 def on_configs(operation: Operation) -> Access:
     """Check config resources: topics and groups by name; brokers, loggers and client metrics as the cluster."""
-    return (Check(operation, None, "resources"),)
+    return (AccessCheck(operation, None, "resources"),)

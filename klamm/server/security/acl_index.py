@@ -27,7 +27,7 @@ _IMPLIED: Final = {
 """For each operation, the operation that allowing it also allows."""
 
 
-class Rule(NamedTuple):
+class AclRule(NamedTuple):
     """One ACL without its resource, with the operations as bit masks."""
 
     principal: str
@@ -48,8 +48,8 @@ class AclIndex:
     """ACLs by resource type and literal name or prefix."""
 
     def __init__(self, acls: Iterable[AccessControlEntryRecord]) -> None:
-        self._literal: dict[tuple[int, str], list[Rule]] = {}
-        self._prefixed: dict[tuple[int, str], list[Rule]] = {}
+        self._literal: dict[tuple[int, str], list[AclRule]] = {}
+        self._prefixed: dict[tuple[int, str], list[AclRule]] = {}
         self._lengths: dict[int, list[int]] = {}
         """The sorted lengths of all ACL prefixes, by resource type."""
         for acl in acls:
@@ -69,7 +69,7 @@ class AclIndex:
         if not rules_by_name[key]:
             del rules_by_name[key]
 
-    def _rules_of(self, acl: AccessControlEntryRecord) -> dict[tuple[int, str], list[Rule]]:
+    def _rules_of(self, acl: AccessControlEntryRecord) -> dict[tuple[int, str], list[AclRule]]:
         return self._literal if acl.pattern_type == LITERAL else self._prefixed
 
     def decide(self, principal: str, host: str, operation: int, resource: Resource) -> bool | None:
@@ -101,7 +101,7 @@ class AclIndex:
         allowed += [name for name, is_denial in prefixed if not is_denial]
         return any(denied_prefixes.isdisjoint(name[:end] for end in range(1, len(name) + 1)) for name in allowed)
 
-    def _about(self, resource: Resource) -> Iterator[list[Rule]]:
+    def _about(self, resource: Resource) -> Iterator[list[AclRule]]:
         resource_type, name = resource
         for literal in (name, WILDCARD):
             if rules := self._literal.get((resource_type, literal)):
@@ -114,7 +114,7 @@ class AclIndex:
 
     def _names(
         self,
-        rules_by_name: dict[tuple[int, str], list[Rule]],
+        rules_by_name: dict[tuple[int, str], list[AclRule]],
         principal: str,
         host: str,
         operation: int,
@@ -128,14 +128,14 @@ class AclIndex:
                         yield name, rule.is_denial
 
 
-def _rule(acl: AccessControlEntryRecord) -> Rule:
+def _rule(acl: AccessControlEntryRecord) -> AclRule:
     is_denial, host = acl.permission_type == DENY, _host(acl.host)
     if acl.operation == ALL:
-        return Rule(acl.principal, host, -1, -1, is_denial)
+        return AclRule(acl.principal, host, -1, -1, is_denial)
     named = operations = 1 << acl.operation
     if not is_denial and acl.operation in _IMPLIED:
         operations |= 1 << _IMPLIED[Operation(acl.operation)]
-    return Rule(acl.principal, host, operations, named, is_denial)
+    return AclRule(acl.principal, host, operations, named, is_denial)
 
 
 def _host(text: str) -> str | AddressRange:

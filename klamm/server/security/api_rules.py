@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.server.security.access import Access, Check, on_group, on_topics
+from klamm.server.security.access import Access, AccessCheck, on_group, on_topics
 from klamm.server.security.permissions import Authorizer, Operation, Resource, ResourceType
 
 if TYPE_CHECKING:
@@ -84,17 +84,17 @@ def _hide_new_settings(authorizer: Authorizer, context: RequestContext, response
 
 
 PRODUCE: Final[Access] = (
-    Check(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
+    AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
     *on_topics(Operation.WRITE, "topic_data"),
 )
 FETCH: Final[Access] = (
-    Check(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_from_follower),
-    Check(Operation.READ, _TOPIC, "topics", when=_is_from_consumer, on_refusal=_without_session),
+    AccessCheck(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_from_follower),
+    AccessCheck(Operation.READ, _TOPIC, "topics", when=_is_from_consumer, on_refusal=_without_session),
 )
 SHARE_FETCH: Final[Access] = (*on_group(Operation.READ), *on_topics(Operation.READ))
 METADATA: Final[Access] = (
     *on_topics(Operation.DESCRIBE, listed="topics"),
-    Check(
+    AccessCheck(
         Operation.CREATE,
         _TOPIC,
         "topics",
@@ -105,7 +105,7 @@ METADATA: Final[Access] = (
 )
 OFFSET_COMMIT: Final[Access] = (*on_group(Operation.READ), *on_topics(Operation.READ))
 TXN_OFFSET_COMMIT: Final[Access] = (
-    Check(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
+    AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
     *OFFSET_COMMIT,
 )
 OFFSET_DELETE: Final[Access] = (*on_group(Operation.DELETE), *on_topics(Operation.READ))
@@ -121,38 +121,38 @@ DESCRIBE_SHARE_GROUP_OFFSETS: Final[Access] = (
 )
 CONSUMER_GROUP_HEARTBEAT: Final[Access] = (
     *on_group(Operation.READ),
-    Check(Operation.DESCRIBE, _TOPIC, "subscribed_topic_names", on_refusal=_refuse_subscription),
+    AccessCheck(Operation.DESCRIBE, _TOPIC, "subscribed_topic_names", on_refusal=_refuse_subscription),
 )
 FIND_COORDINATOR: Final[Access] = (
-    Check(Operation.DESCRIBE, _GROUP, "key", when=_is_for_group),
-    Check(Operation.DESCRIBE, _GROUP, "coordinator_keys", when=_is_for_group),
-    Check(Operation.DESCRIBE, _TRANSACTIONAL_ID, "key", when=_is_for_transaction),
-    Check(Operation.DESCRIBE, _TRANSACTIONAL_ID, "coordinator_keys", when=_is_for_transaction),
-    Check(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_for_share_state),
+    AccessCheck(Operation.DESCRIBE, _GROUP, "key", when=_is_for_group),
+    AccessCheck(Operation.DESCRIBE, _GROUP, "coordinator_keys", when=_is_for_group),
+    AccessCheck(Operation.DESCRIBE, _TRANSACTIONAL_ID, "key", when=_is_for_transaction),
+    AccessCheck(Operation.DESCRIBE, _TRANSACTIONAL_ID, "coordinator_keys", when=_is_for_transaction),
+    AccessCheck(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_for_share_state),
 )
 INIT_PRODUCER_ID: Final[Access] = (
-    Check(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
-    Check(Operation.IDEMPOTENT_WRITE, _CLUSTER, instead=(Operation.WRITE, _TOPIC), when=_is_idempotent_only),
+    AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
+    AccessCheck(Operation.IDEMPOTENT_WRITE, _CLUSTER, instead=(Operation.WRITE, _TOPIC), when=_is_idempotent_only),
 )
 DELETE_TOPICS: Final[Access] = (
     *on_topics(Operation.DELETE, instead=(Operation.DELETE, _CLUSTER)),
     *on_topics(Operation.DELETE, "topic_names", instead=(Operation.DELETE, _CLUSTER)),
 )
 LIST_GROUPS: Final[Access] = (
-    Check(Operation.DESCRIBE, _GROUP, listed="groups", instead=(Operation.DESCRIBE, _CLUSTER)),
+    AccessCheck(Operation.DESCRIBE, _GROUP, listed="groups", instead=(Operation.DESCRIBE, _CLUSTER)),
 )
 ADD_PARTITIONS_TO_TXN: Final[Access] = (
-    Check(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_from_broker),
-    Check(Operation.WRITE, _TRANSACTIONAL_ID, "v3_and_below_transactional_id"),
-    Check(Operation.WRITE, _TOPIC, "v3_and_below_topics", on_refusal=_adds_nothing),
+    AccessCheck(Operation.CLUSTER_ACTION, _CLUSTER, when=_is_from_broker),
+    AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "v3_and_below_transactional_id"),
+    AccessCheck(Operation.WRITE, _TOPIC, "v3_and_below_topics", on_refusal=_adds_nothing),
 )
 ADD_OFFSETS_TO_TXN: Final[Access] = (
-    Check(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
+    AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),
     *on_group(Operation.READ),
 )
-END_TXN: Final[Access] = (Check(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),)
-DESCRIBE_TRANSACTIONS: Final[Access] = (Check(Operation.DESCRIBE, _TRANSACTIONAL_ID, "transactional_ids"),)
-LIST_TRANSACTIONS: Final[Access] = (Check(Operation.DESCRIBE, _TRANSACTIONAL_ID, listed="transaction_states"),)
+END_TXN: Final[Access] = (AccessCheck(Operation.WRITE, _TRANSACTIONAL_ID, "transactional_id"),)
+DESCRIBE_TRANSACTIONS: Final[Access] = (AccessCheck(Operation.DESCRIBE, _TRANSACTIONAL_ID, "transactional_ids"),)
+LIST_TRANSACTIONS: Final[Access] = (AccessCheck(Operation.DESCRIBE, _TRANSACTIONAL_ID, listed="transaction_states"),)
 CREATE_TOPICS: Final[Access] = (
-    Check(Operation.CREATE, _TOPIC, "topics", instead=(Operation.CREATE, _CLUSTER), hide=_hide_new_settings),
+    AccessCheck(Operation.CREATE, _TOPIC, "topics", instead=(Operation.CREATE, _CLUSTER), hide=_hide_new_settings),
 )

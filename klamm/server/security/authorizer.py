@@ -16,7 +16,7 @@ from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.runtime.steps import Work, in_parts
 from klamm.server.network.error_responses import error_rows, refusal
 from klamm.server.network.split_requests import completed
-from klamm.server.security.access import Check
+from klamm.server.security.access import AccessCheck
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
 from klamm.tuples import NamedTuple
 
@@ -46,7 +46,7 @@ _ELEMENTS_PER_STEP: Final = 128
 class _Refused(NamedTuple):
     """The denied elements of one request array, which were withheld from the handler."""
 
-    check: Check
+    check: AccessCheck
     place: int
     """The index in the outer array if the array is nested, and 0 if not."""
     rest: Struct
@@ -99,7 +99,7 @@ class Authorization:
     def __init__(self, authorizer: Authorizer, broker: Broker, route: Route, context: RequestContext) -> None:
         self._authorizer, self._broker, self._route, self._context = authorizer, broker, route, context
         self._refused: list[_Refused] = []
-        self._lists: list[tuple[Check, int]] = []
+        self._lists: list[tuple[AccessCheck, int]] = []
 
     def allows_topic(self, topic: str | bytes | None) -> bool:
         """Return whether a small request for one topic, given by name or id, is fully authorized."""
@@ -171,7 +171,7 @@ class Authorization:
 
     # -- the request
 
-    def _check_field(self, check: Check, request: Any) -> Work[None]:
+    def _check_field(self, check: AccessCheck, request: Any) -> Work[None]:
         outer, _, name = check.field.rpartition(".")
         if outer:
             setattr(request, outer, [copy(element) for element in getattr(request, outer)])
@@ -187,7 +187,7 @@ class Authorization:
             elif check.listed:
                 self._lists.append((check, outer_index))
 
-    def _check_elements(self, check: Check, outer_index: int, holder: Any, name: str) -> Work[None]:
+    def _check_elements(self, check: AccessCheck, outer_index: int, holder: Any, name: str) -> Work[None]:
         allowed: list[Any] = []
         refused: dict[ResourceType, list[Any]] = {}
         for part in in_parts(getattr(holder, name), _ELEMENTS_PER_STEP):
@@ -213,7 +213,7 @@ class Authorization:
             self._refused.append(_Refused(check, outer_index, rest, kind, not allowed))
         setattr(holder, name, allowed)
 
-    def _resource_of(self, check: Check, element: Any) -> Resource | None:
+    def _resource_of(self, check: AccessCheck, element: Any) -> Resource | None:
         """Return the resource that an element refers to, or None if it needs no check."""
         if check.type is ResourceType.CLUSTER:
             return CLUSTER
@@ -237,7 +237,7 @@ class Authorization:
 
     # -- the response
 
-    def _leave_out(self, check: Check, outer_index: int, response: Any) -> Work[Any]:
+    def _leave_out(self, check: AccessCheck, outer_index: int, response: Any) -> Work[Any]:
         """Return the response without the listed resources that the client may not see."""
         outer, _, name = check.listed.rpartition(".")
         holder = getattr(response, outer)[outer_index] if outer else response

@@ -11,12 +11,12 @@ from klamm.server.config.values import ConfigError
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.listeners import Endpoint
-    from klamm.server.network.listener import Server
+    from klamm.server.network.listener import RequestServer
 
 log = logging.getLogger(__name__)
 
 
-class Guard:
+class ListenerGuard:
     """A listener's TLS and SASL setup. Only the key store and trust store follow later config changes."""
 
     def __init__(self, broker: Broker, settings: ListenerSettings) -> None:
@@ -40,7 +40,7 @@ class Guard:
 
             self.mapping_rules = parse_rules(settings.get("ssl.principal.mapping.rules"))
 
-    def around(self, server: Server) -> Server:
+    def around(self, server: RequestServer) -> RequestServer:
         """Wrap `server` in one that authenticates each client before it passes on requests."""
         if self.sasl is not None:
             from klamm.server.security.sasl.server import SaslServer
@@ -53,17 +53,17 @@ class Guard:
         return CertificateServer(server, self.mapping_rules)
 
 
-def guard_of(broker: Broker, endpoint: Endpoint) -> Guard:
+def guard_of(broker: Broker, endpoint: Endpoint) -> ListenerGuard:
     """Create the guard for a listener that is opening, from the current dynamic settings. Raises ConfigError."""
     settings = ListenerSettings(broker.setting_texts(), endpoint.name, endpoint.security_protocol)
     try:
-        return Guard(broker, settings)
+        return ListenerGuard(broker, settings)
     except ConfigError as error:
         if settings.texts == broker.config.static:
             raise
         # A dynamic setting can only be deleted on a running broker, so an invalid one must not prevent startup.
         try:
-            guard = Guard(broker, settings._replace(texts=broker.config.static))
+            guard = ListenerGuard(broker, settings._replace(texts=broker.config.static))
         except ConfigError:
             raise error from None
         log.error("listener %s uses its static settings, as the dynamic ones are not valid: %s", endpoint.name, error)

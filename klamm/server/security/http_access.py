@@ -147,13 +147,13 @@ class HttpAccess:
         """Return the service's handler, wrapped to reject users who lack the permissions that it needs."""
 
         def respond(request: Request) -> Response | Reply[Response]:
-            if (refusal := self._missing_right(service, request)) is not None:
+            if (refusal := self._missing_permission(service, request)) is not None:
                 return text_response(403, refusal)
             return mapped(service.respond(request), partial(self._watched, service, request))
 
         return respond
 
-    def _missing_right(self, service: HttpService, request: Request) -> str | None:
+    def _missing_permission(self, service: HttpService, request: Request) -> str | None:
         authorizer = authorizer_of(self._broker)
         if authorizer is None or self._is_from_node(request):
             return None
@@ -184,7 +184,7 @@ class HttpAccess:
         def refusal() -> str | None:
             if credential is not None and passwords is not None and passwords.stored(name) != credential:
                 return f"{request.principal} was deleted or has another password"
-            return self._missing_right(service, request)
+            return self._missing_permission(service, request)
 
         def begin(body: StreamedBody) -> None:
             expire = partial(body.fail, "connections.max.reauth.ms is over: send the request again")

@@ -21,7 +21,7 @@ from klamm.server.config.listeners import PLAINTEXT, PROTOCOL_MAP
 from klamm.server.config.manual.lookup import rows
 from klamm.server.config.manual.row import NO_EFFECT
 from klamm.server.config.values import ConfigError
-from klamm.server.security.guarded_listener import Guard
+from klamm.server.security.guarded_listener import ListenerGuard
 from klamm.server.security.tls.context import Stores, store_values
 from klamm.server.security.tls.principals import subject_text
 
@@ -50,7 +50,7 @@ def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
         settings = ListenerSettings(after, endpoint.name, endpoint.security_protocol)
         if endpoint.name not in opened:
             if endpoint.security_protocol != PLAINTEXT and after.get("listeners") != before.get("listeners"):
-                Guard(broker, settings)
+                ListenerGuard(broker, settings)
             continue
         guard = opened[endpoint.name]
         protocol = PLAINTEXT if guard is None else guard.settings.protocol

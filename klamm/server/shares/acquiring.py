@@ -12,7 +12,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final
 
-from klamm.server.shares.delivery import ACQUIRED, UNREAD, Batch, Delivery, Span
+from klamm.server.shares.delivery import ACQUIRED, UNREAD, Delivery, DeliveryBatch, Span
 from klamm.tuples import NamedTuple
 
 _THROTTLED_COUNT_MIN: Final = 2
@@ -31,7 +31,7 @@ class FetchedBatch(NamedTuple):
     """Whether it belongs to an aborted transaction. This is set only for read_committed groups."""
 
 
-class Limits(NamedTuple):
+class AcquireLimits(NamedTuple):
     """The limits on what a member acquires in one fetch, and the deadline of its locks."""
 
     max_records: int
@@ -54,7 +54,7 @@ class Acquired(NamedTuple):
     delivery_count: int
 
 
-def last_needed(delivery: Delivery, first_offset: int, limits: Limits) -> int:
+def last_needed(delivery: Delivery, first_offset: int, limits: AcquireLimits) -> int:
     """Return the last offset that `acquire` needs to have read, if the first batch begins at `first_offset`."""
     room = _room(delivery, limits)
     for span in delivery.available(first_offset):
@@ -66,7 +66,7 @@ def last_needed(delivery: Delivery, first_offset: int, limits: Limits) -> int:
     return max(delivery.new_offset, first_offset) + room - 1
 
 
-def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], limits: Limits) -> list[Acquired]:
+def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], limits: AcquireLimits) -> list[Acquired]:
     """Acquire records for a member, redeliveries first. `fetched` must have been read from `delivery.next_offset`."""
     delivery.archive_available(delivery.start_offset, fetched[0].first - 1)
     chosen = list(_choose(delivery, fetched, limits))
@@ -87,13 +87,13 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
     return acquired
 
 
-def _room(delivery: Delivery, limits: Limits) -> int:
+def _room(delivery: Delivery, limits: AcquireLimits) -> int:
     """Return how many offsets to acquire. If no lock is free, only redeliveries can use them."""
     free = limits.max_locks - delivery.window
     return min(limits.max_records, free) if free > 0 else limits.max_records
 
 
-def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits) -> Iterator[tuple[int, int]]:
+def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: AcquireLimits) -> Iterator[tuple[int, int]]:
     """Yield the (first, last) offsets of the spans to acquire, in order."""
     end, has_free_locks = fetched[-1].last, delivery.window < limits.max_locks
     room = left = _room(delivery, limits)
@@ -103,7 +103,7 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits)
         if batch is UNREAD:
             for first, last in [(span.first, min(span.last, end)) for span in spans]:
                 if left > 0:
-                    last = _add_new(delivery, fetched, Batch(first, last), limits, left)
+                    last = _add_new(delivery, fetched, DeliveryBatch(first, last), limits, left)
                     left -= last - first + 1
                     yield first, last
         else:
@@ -120,10 +120,10 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits)
             return
     first = max(delivery.new_offset, fetched[0].first)
     if has_free_locks and first <= end:
-        yield first, _add_new(delivery, fetched, Batch(first, end), limits, left)
+        yield first, _add_new(delivery, fetched, DeliveryBatch(first, end), limits, left)
 
 
-def _again(spans: Sequence[Span], end: int, limits: Limits, room: int) -> Iterator[tuple[int, int]]:
+def _again(spans: Sequence[Span], end: int, limits: AcquireLimits, room: int) -> Iterator[tuple[int, int]]:
     """Yield the offset ranges to redeliver from one delivery batch: all up to `end`, unless the limit is strict.
 
     Records that have failed repeatedly are redelivered in ever smaller groups and finally one by one, to isolate a
@@ -147,12 +147,14 @@ def _again(spans: Sequence[Span], end: int, limits: Limits, room: int) -> Iterat
             return
 
 
-def _throttle_from(limits: Limits) -> int:
+def _throttle_from(limits: AcquireLimits) -> int:
     """Return the delivery count at which redelivery is throttled, which is half the delivery limit."""
     return max(_THROTTLED_COUNT_MIN, (limits.delivery_limit + 1) // 2)
 
 
-def _add_new(delivery: Delivery, fetched: Sequence[FetchedBatch], unread: Batch, limits: Limits, room: int) -> int:
+def _add_new(
+    delivery: Delivery, fetched: Sequence[FetchedBatch], unread: DeliveryBatch, limits: AcquireLimits, room: int
+) -> int:
     """Make `room` offsets from the start of `unread` available, rounded up to the end of a record batch.
 
     Returns the last offset to acquire. Offsets beyond a strict limit stay available for other members.
@@ -164,9 +166,9 @@ def _add_new(delivery: Delivery, fetched: Sequence[FetchedBatch], unread: Batch,
     if not limits.is_strict:
         for batch in fetched[:high]:
             if batch.first - first >= max(limits.batch_size, 1):
-                delivery.add(Batch(first, batch.first - 1))
+                delivery.add(DeliveryBatch(first, batch.first - 1))
                 first = batch.first
-    delivery.add(Batch(first, last))
+    delivery.add(DeliveryBatch(first, last))
     if limits.is_strict:
         delivery.divide(enough + 1)
         return enough

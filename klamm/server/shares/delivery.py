@@ -28,14 +28,14 @@ _first = attrgetter("first")
 _last = attrgetter("last")
 
 
-class Batch(NamedTuple):
+class DeliveryBatch(NamedTuple):
     """A delivery batch: records that were first acquired together. Redelivery throttling is based on its size."""
 
     first: int
     last: int
 
 
-UNREAD: Final = Batch(-1, -1)
+UNREAD: Final = DeliveryBatch(-1, -1)
 """The batch of offsets that the stored state does not cover. They are acquired like new ones if the log has them."""
 
 
@@ -44,7 +44,7 @@ class Span:
 
     __slots__ = ("batch", "count", "deadline_ms", "first", "last", "member", "state", "target")
 
-    def __init__(self, batch: Batch, first: int, last: int, state: int = AVAILABLE, count: int = 0) -> None:
+    def __init__(self, batch: DeliveryBatch, first: int, last: int, state: int = AVAILABLE, count: int = 0) -> None:
         self.batch, self.first, self.last, self.state, self.count = batch, first, last, state, count
         self.member = ""
         """The member that has acquired the records, until `deadline_ms`."""
@@ -92,7 +92,7 @@ class Delivery:
             if batch.first_offset > self.new_offset:
                 self._append(Span(UNREAD, self.new_offset, batch.first_offset - 1))
             first, last = max(batch.first_offset, start_offset), batch.last_offset
-            self._append(Span(Batch(first, last), first, last, batch.delivery_state, batch.delivery_count))
+            self._append(Span(DeliveryBatch(first, last), first, last, batch.delivery_state, batch.delivery_count))
         self._may_have_available = True
         self._advance()
 
@@ -102,7 +102,7 @@ class Delivery:
         if span.state in _FINAL:
             self.delivered += span.size
 
-    def add(self, batch: Batch) -> None:
+    def add(self, batch: DeliveryBatch) -> None:
         """Add a batch of available records, which are new or lie within one unread span.
 
         Skipped offsets are not in the log.

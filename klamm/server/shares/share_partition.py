@@ -15,7 +15,7 @@ from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequ
 from klamm.kproto.messages.write_share_group_state import WriteShareGroupStateRequest
 from klamm.log.partition import timestamps
 from klamm.runtime.reply import Reply
-from klamm.server.shares.acquiring import Acquired, Limits, acquire, last_needed
+from klamm.server.shares.acquiring import Acquired, AcquireLimits, acquire, last_needed
 from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadLetters
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
 from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_duration_ms
@@ -57,7 +57,7 @@ class ShareDependencies(NamedTuple):
     dead_letters: DeadLetters
 
 
-class Portion(NamedTuple):
+class PartitionFetchLimits(NamedTuple):
     """The limits on how much a fetch takes from one partition."""
 
     max_records: int
@@ -82,12 +82,16 @@ class SharePartition:
     """
 
     def __init__(
-        self, group_id: str, partition: Partition, ports: ShareDependencies, settings: Callable[[], ShareGroupSettings]
+        self,
+        group_id: str,
+        partition: Partition,
+        dependencies: ShareDependencies,
+        settings: Callable[[], ShareGroupSettings],
     ) -> None:
         self.key = SharePartitionKey(group_id, partition.topic_id, partition.index)
         self.partition = partition
         self.failure: KafkaError | None = None
-        self._clock, self._states, self._dead_letters = ports
+        self._clock, self._states, self._dead_letters = dependencies
         self._group_settings = settings
         self._delivery: Delivery | None = None
         self._state_epoch = 0
@@ -126,7 +130,7 @@ class SharePartition:
             start_offset,
             [StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in row.state_batches],
         )
-        self._bury(self._delivery.archiving)  # finish dead letters that an earlier leader started
+        self._write_dead_letters(self._delivery.archiving)  # finish dead letters that an earlier leader started
         self._wake()
 
     def _first_offset(self) -> int:
@@ -171,11 +175,11 @@ class SharePartition:
             return readable_bytes(self.partition.log, offsets)
         return bool(offsets)
 
-    def fetch(self, member: str, portion: Portion) -> Fetched | None:
+    def fetch(self, member: str, portion: PartitionFetchLimits) -> Fetched | None:
         """Acquire the next records for a member. Raises KafkaError."""
         assert self._delivery is not None
         delivery, settings = self._delivery, self._settings()
-        limits = Limits(
+        limits = AcquireLimits(
             portion.max_records,
             portion.batch_size,
             portion.is_strict,
@@ -253,7 +257,7 @@ class SharePartition:
                     self._fail(error)
             self._delivery.settle(changed, is_stored=not code)
             if not code:
-                self._bury(changed, rejected)
+                self._write_dead_letters(changed, rejected)
             self._expire_later()
             self._wake()
             stored.resolve(code)
@@ -275,7 +279,7 @@ class SharePartition:
         topics = [_WriteTopic(topic_id=self.key.topic_id, partitions=[row])]
         return self._states.send(WriteShareGroupStateRequest(group_id=self.key.group_id, topics=topics))
 
-    def _bury(self, changed: Iterable[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> None:
+    def _write_dead_letters(self, changed: Iterable[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> None:
         """Write the ARCHIVING records in `changed` to the dead-letter topic, and then archive them."""
         for batch in changed:
             if batch.delivery_state == ARCHIVING:
@@ -317,7 +321,7 @@ class SharePartition:
             # Other members may acquire the records right away. If this write fails, a new leader merely redelivers
             # them.
             self._write(released, self._delivery.delivered)
-            self._bury(released)
+            self._write_dead_letters(released)
             self._wake()
         self._expire_later()
 

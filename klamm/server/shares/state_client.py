@@ -71,7 +71,7 @@ class ShareStateClient:
 
         Partitions for which `is_needed` returns false are not retried.
         """
-        call = _Call(request, is_needed)
+        call = _StateRequest(request, is_needed)
         self._attempt(call)
         return call.reply
 
@@ -81,7 +81,7 @@ class ShareStateClient:
         for channel in self._open.values():
             channel.close()
 
-    def _attempt(self, call: _Call) -> None:
+    def _attempt(self, call: _StateRequest) -> None:
         if self._is_closed:
             return
         by_broker: dict[int, list[SharePartitionKey]] = {}
@@ -108,7 +108,7 @@ class ShareStateClient:
         leader_id = topic.partitions[partition_for(key.text(), len(topic.partitions))].leader
         return -1 if leader_id < 0 or self.channels.endpoint(leader_id) is None else leader_id
 
-    def _ask(self, call: _Call, broker_id: int, keys: list[SharePartitionKey]) -> Reply[None]:
+    def _ask(self, call: _StateRequest, broker_id: int, keys: list[SharePartitionKey]) -> Reply[None]:
         """Send part of a request to one coordinator. The reply resolves when the results are in `call`."""
         if broker_id not in self._open:
             self._open[broker_id] = self.channels.open(broker_id, _CLIENT_ID, self._request_timeout_ms)
@@ -116,7 +116,7 @@ class ShareStateClient:
         self._open[broker_id].send(call.part(keys)).then(partial(_respond, call, keys, asked))
         return asked
 
-    def _attempted(self, call: _Call) -> None:
+    def _attempted(self, call: _StateRequest) -> None:
         call.attempts += 1
         if call.missing and call.attempts < ATTEMPTS:
             self._clock.call_later(RETRY_MS * 2 ** (call.attempts - 1), partial(self._attempt, call))
@@ -124,7 +124,9 @@ class ShareStateClient:
             call.reply.resolve(call.response())
 
 
-def _respond(call: _Call, keys: list[SharePartitionKey], asked: Reply[None], result: Message | Exception) -> None:
+def _respond(
+    call: _StateRequest, keys: list[SharePartitionKey], asked: Reply[None], result: Message | Exception
+) -> None:
     if not isinstance(result, Exception):
         call.add(result)
     elif not isinstance(result, KafkaError):
@@ -133,7 +135,7 @@ def _respond(call: _Call, keys: list[SharePartitionKey], asked: Reply[None], res
     asked.resolve(None)
 
 
-class _Call:
+class _StateRequest:
     """One request, with the results so far."""
 
     def __init__(self, request: Any, is_needed: Callable[[SharePartitionKey], bool]) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.server.shares.share_partition import Fetched, Portion, SharePartition
+from klamm.server.shares.share_partition import Fetched, PartitionFetchLimits, SharePartition
 from klamm.server.shares.share_sessions import PartitionId, ShareSession
 
 if TYPE_CHECKING:
@@ -47,7 +47,9 @@ class WaitingShareFetch:
         self._keys = list(session.partitions)
         self._min_bytes = max(request.min_bytes, 1)
         is_strict, max_bytes = request.share_acquire_mode == 1, min(request.max_bytes, max_bytes)
-        self._portion = Portion(request.max_records, request.batch_size, is_strict, max_bytes, min_one=True)
+        self._portion = PartitionFetchLimits(
+            request.max_records, request.batch_size, is_strict, max_bytes, min_one=True
+        )
         self._watched: dict[SharePartition, None] = {}
         self._failed: dict[PartitionId, KafkaError] = {}
         """The partitions that have failed. They are not retried during this fetch."""

@@ -15,7 +15,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.network import node_listeners
 from klamm.server.network.memory import RequestMemory
-from klamm.server.quotas.connection_quotas import ConnectionQuotas, Limit, Limits
+from klamm.server.quotas.connection_quotas import ConnectionLimit, ConnectionLimits, ConnectionQuotas
 from klamm.testing import Cluster
 from tests.server.config.quiet_world import World, run
 from tests.sim.sim_client import Client
@@ -130,7 +130,7 @@ def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyP
             seen.append((windows["window_count"], windows["window_ms"]))
             super().__init__(*rest, **windows)
 
-        def reconfigure(self, limits: Limits) -> None:
+        def reconfigure(self, limits: ConnectionLimits) -> None:
             seen.append(limits)
             super().reconfigure(limits)
 
@@ -148,7 +148,7 @@ def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(node_listeners, "ConnectionQuotas", Quotas)
     run(story, {"quota.window.num": "4", "quota.window.size.seconds": "5"})
     assert seen[0] == (4, 5000)
-    assert seen[-1].broker == Limit(1001, 1002)
+    assert seen[-1].broker == ConnectionLimit(1001, 1002)
     assert (seen[-1].per_address, seen[-1].overrides) == (1003, {"10.0.0.9": 7})
 
 

@@ -9,8 +9,8 @@ import pytest
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
-from klamm.server.network.api_table import ROWS, Responder, Row, find_row
-from klamm.server.security.access import Check
+from klamm.server.network.api_table import ROWS, ApiRow, Responder, find_row
+from klamm.server.security.access import AccessCheck
 
 OPEN_TO_ALL = {
     apis.API_VERSIONS,
@@ -25,7 +25,7 @@ OPEN_TO_ALL = {
 """The APIs without an ACL check in the table, such as those needed before authentication."""
 
 
-def rows() -> Iterator[tuple[int, Row]]:
+def rows() -> Iterator[tuple[int, ApiRow]]:
     for key, row in ROWS.items():
         yield key, row
         if row.on_controller is not None:
@@ -52,14 +52,14 @@ def has_field(message: type, path: str) -> bool:
 
 
 @pytest.mark.parametrize(("key", "check"), [(key, check) for key, row in rows() for check in row.access])
-def test_checks_name_fields_that_exist(key: int, check: Check) -> None:
+def test_checks_name_fields_that_exist(key: int, check: AccessCheck) -> None:
     name = APIS[key].name
     assert not check.field or has_field(message_class(f"{name}Request"), check.field)
     assert not check.listed or has_field(message_class(f"{name}Response"), check.listed)
 
 
 @pytest.mark.parametrize(("key", "row"), [(key, row) for key, row in rows() if row.split is not None])
-def test_splits_name_fields_that_exist(key: int, row: Row) -> None:
+def test_splits_name_fields_that_exist(key: int, row: ApiRow) -> None:
     assert row.split is not None
     name = APIS[key].name
     assert has_field(message_class(f"{name}Request"), row.split.elements)

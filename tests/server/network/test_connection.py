@@ -19,7 +19,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import Listening, TcpNetwork
 from klamm.runtime.reply import Reply
 from klamm.server.network.connection import MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES, Connection
-from klamm.server.network.listener import Limits, Listener
+from klamm.server.network.listener import Listener, ListenerLimits
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
@@ -68,13 +68,13 @@ class FakeServer:
 @asynccontextmanager
 async def listening(
     server: FakeServer,
-    limits: Limits | None = None,
+    limits: ListenerLimits | None = None,
     memory: RequestMemory | None = None,
     quotas: ConnectionQuotas | None = None,
 ) -> AsyncIterator[tuple[Listener, int]]:
     clock = SystemClock(asyncio.get_running_loop())
     memory = memory or memory_of(1 << 40)
-    listener = Listener(server, TcpNetwork(), clock, memory, limits or Limits(), lambda: None, quotas)
+    listener = Listener(server, TcpNetwork(), clock, memory, limits or ListenerLimits(), lambda: None, quotas)
     port = await listener.start("127.0.0.1", 0)
     try:
         yield listener, port
@@ -136,7 +136,7 @@ async def test_a_request_without_a_response_keeps_its_place() -> None:
 
 @pytest.mark.parametrize("size", [-1, -(2**31), 1001, 2**31 - 1])
 async def test_a_bad_size_closes_the_connection(size: int) -> None:
-    async with listening(FakeServer(), Limits(request_size_max=1000)) as (_, port):
+    async with listening(FakeServer(), ListenerLimits(request_size_max=1000)) as (_, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(frame(b"fine") + struct.pack(">i", size))
         assert await reader.read() == frame(b"fine")
@@ -454,7 +454,7 @@ async def test_incomplete_requests_do_not_block_others() -> None:
 
 
 async def test_idle_connections_are_closed() -> None:
-    async with listening(FakeServer(), Limits(idle_max_ms=40)) as (_, port):
+    async with listening(FakeServer(), ListenerLimits(idle_max_ms=40)) as (_, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         assert await asyncio.wait_for(reader.read(), 5) == b""
         writer.close()
@@ -463,7 +463,7 @@ async def test_idle_connections_are_closed() -> None:
 async def test_a_peer_that_does_not_read_is_closed_when_it_is_idle() -> None:
     answer = frame(bytes(WRITE_BUFFER_BYTES * 4))
     loop = asyncio.get_running_loop()
-    async with listening(FakeServer(lambda data: [answer]), Limits(idle_max_ms=100)) as (listener, port):
+    async with listening(FakeServer(lambda data: [answer]), ListenerLimits(idle_max_ms=100)) as (listener, port):
         with socket.socket() as deaf:
             deaf.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
             deaf.setblocking(False)
@@ -510,7 +510,7 @@ async def test_a_connection_made_after_the_close_is_refused() -> None:
             return 0
 
     clock = SystemClock(asyncio.get_running_loop())
-    listener = Listener(FakeServer(), Late(), clock, memory_of(1 << 40), Limits(), read_done=lambda: None)
+    listener = Listener(FakeServer(), Late(), clock, memory_of(1 << 40), ListenerLimits(), read_done=lambda: None)
     await listener.start("127.0.0.1", 0)
     before, behind = Accepted(), Accepted()
     made[0]().connection_made(before)

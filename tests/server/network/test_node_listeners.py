@@ -28,7 +28,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
 from klamm.server.node import Node
 from klamm.server.quotas.connection_limits import connection_limits
-from klamm.server.quotas.connection_quotas import UNLIMITED, Limit, Limits
+from klamm.server.quotas.connection_quotas import UNLIMITED, ConnectionLimit, ConnectionLimits
 from tests.served_node import started_node
 
 API_VERSIONS = struct.pack(">ihhih", 10, apis.API_VERSIONS, 0, 1, -1)
@@ -279,7 +279,9 @@ def test_the_nearest_setting_counts() -> None:
         entity = [m.ClientQuotaRecord.EntityData(entity_type="ip", entity_name=address)]
         delta.apply(m.ClientQuotaRecord(entity=entity, key="connection_creation_rate", value=rate, remove=False))
     found = connection_limits(Settings(config, 3), delta.build(1, 1), ["PLAINTEXT", "EXTRA"])
-    listeners = {"PLAINTEXT": Limit(20, 50), "EXTRA": Limit(7, 100)}
-    assert found == Limits(Limit(20, 100), listeners, 5, {"127.0.0.1": 9}, {"": 40, "127.0.0.1": 30})
+    listeners = {"PLAINTEXT": ConnectionLimit(20, 50), "EXTRA": ConnectionLimit(7, 100)}
+    assert found == ConnectionLimits(
+        ConnectionLimit(20, 100), listeners, 5, {"127.0.0.1": 9}, {"": 40, "127.0.0.1": 30}
+    )
     nothing = connection_limits(Settings(BrokerConfig.load(profile="test"), 1), EMPTY, [])
-    assert nothing == Limits(Limit(UNLIMITED, UNLIMITED), {}, UNLIMITED, {})
+    assert nothing == ConnectionLimits(ConnectionLimit(UNLIMITED, UNLIMITED), {}, UNLIMITED, {})

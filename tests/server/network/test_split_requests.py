@@ -14,7 +14,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import do_at_once
 from klamm.server.network.responses import encode_long_response
 from klamm.server.network.routes import find_route
-from klamm.server.network.split_requests import ELEMENTS_PER_STEP, handle_in_portions
+from klamm.server.network.split_requests import ELEMENTS_PER_STEP, handle_in_chunks
 
 
 class Handler:
@@ -38,7 +38,7 @@ class Handler:
         version = self.api.high
         context = RequestContext(self.api.key, version, None, "", "", 1)
         handle = partial(self._handle, None, context)
-        response = do_at_once(handle_in_portions(self.route, version, request, handle, is_wanted))
+        response = do_at_once(handle_in_chunks(self.route, version, request, handle, is_wanted))
         if response is None:
             return None
         chunks = do_at_once(encode_long_response(response, self.route, version, 1, request))

@@ -13,10 +13,16 @@ from compat.harness.waiting import eventually
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.network.connection import Connection
-from klamm.server.network.listener import Limits as ListenerLimits
 from klamm.server.network.listener import Listener
+from klamm.server.network.listener import ListenerLimits as ListenerLimits
 from klamm.server.network.memory import RequestMemory
-from klamm.server.quotas.connection_quotas import UNLIMITED, ConnectionQuotas, Limit, Limits, canonical
+from klamm.server.quotas.connection_quotas import (
+    UNLIMITED,
+    ConnectionLimit,
+    ConnectionLimits,
+    ConnectionQuotas,
+    canonical,
+)
 from klamm.server.quotas.rate import Rate
 from tests.clock import FakeClock
 
@@ -25,7 +31,7 @@ class Address(str):
     """An address that a weak reference can follow."""
 
 
-class FakeDoor:
+class FakeAcceptor:
     """A fake `Acceptor` that records the last calls."""
 
     def __init__(self) -> None:
@@ -42,17 +48,19 @@ class FakeDoor:
         self.shrunk_to = count
 
 
-def quotas_of(limits: Limits, clock: FakeClock | None = None) -> tuple[ConnectionQuotas, FakeDoor, FakeDoor]:
+def quotas_of(
+    limits: ConnectionLimits, clock: FakeClock | None = None
+) -> tuple[ConnectionQuotas, FakeAcceptor, FakeAcceptor]:
     """Return quotas with one client listener and one inter-broker listener."""
     quotas = ConnectionQuotas(clock or FakeClock(), limits, inter_broker="INTERNAL")
-    clients, brokers = FakeDoor(), FakeDoor()
+    clients, brokers = FakeAcceptor(), FakeAcceptor()
     quotas.add("CLIENTS", clients)
     quotas.add("INTERNAL", brokers)
     return quotas, clients, brokers
 
 
 def test_a_full_broker_pauses_clients_but_accepts_brokers() -> None:
-    quotas, clients, brokers = quotas_of(Limits(Limit(2), {"INTERNAL": Limit(3)}))
+    quotas, clients, brokers = quotas_of(ConnectionLimits(ConnectionLimit(2), {"INTERNAL": ConnectionLimit(3)}))
     quotas.accepted("CLIENTS")
     assert not clients.is_paused
     quotas.accepted("INTERNAL")
@@ -62,7 +70,7 @@ def test_a_full_broker_pauses_clients_but_accepts_brokers() -> None:
 
 
 def test_a_broker_replaces_an_idle_client() -> None:
-    quotas, clients, _ = quotas_of(Limits(Limit(2)))
+    quotas, clients, _ = quotas_of(ConnectionLimits(ConnectionLimit(2)))
     quotas.accepted("CLIENTS")
     quotas.accepted("CLIENTS")
     assert clients.shrunk_to is None
@@ -71,35 +79,35 @@ def test_a_broker_replaces_an_idle_client() -> None:
 
 
 def test_a_listener_has_its_own_limits() -> None:
-    quotas, clients, brokers = quotas_of(Limits(listeners={"CLIENTS": Limit(1)}))
+    quotas, clients, brokers = quotas_of(ConnectionLimits(listeners={"CLIENTS": ConnectionLimit(1)}))
     quotas.accepted("CLIENTS")
     assert clients.is_paused and not brokers.is_paused
 
 
 def test_new_limits_apply_at_once() -> None:
-    quotas, clients, _ = quotas_of(Limits(Limit(2)))
+    quotas, clients, _ = quotas_of(ConnectionLimits(ConnectionLimit(2)))
     for _ in range(2):
         quotas.accepted("CLIENTS")
-    quotas.reconfigure(Limits(Limit(3)))
+    quotas.reconfigure(ConnectionLimits(ConnectionLimit(3)))
     assert not clients.is_paused
-    quotas.reconfigure(Limits(Limit(1)))
+    quotas.reconfigure(ConnectionLimits(ConnectionLimit(1)))
     assert clients.is_paused and clients.shrunk_to == 1
 
 
 def test_overrides_replace_the_maximum_of_an_address() -> None:
-    quotas, _, _ = quotas_of(Limits(per_address=1, overrides={"10.0.0.2": 2, "::ffff:10.0.0.3": 0}))
+    quotas, _, _ = quotas_of(ConnectionLimits(per_address=1, overrides={"10.0.0.2": 2, "::ffff:10.0.0.3": 0}))
     assert [quotas.admit("10.0.0.1") for _ in range(2)] == [True, False]
     assert [quotas.admit("10.0.0.2") for _ in range(3)] == [True, True, False]
     assert not quotas.admit("10.0.0.3")
     quotas.left("10.0.0.1")
     quotas.left("10.0.0.1")
     assert quotas.admit("10.0.0.1")
-    quotas.reconfigure(Limits(per_address=2))
+    quotas.reconfigure(ConnectionLimits(per_address=2))
     assert quotas.admit("10.0.0.1")
 
 
 def test_addresses_without_connections_are_not_kept() -> None:
-    quotas, _, _ = quotas_of(Limits())
+    quotas, _, _ = quotas_of(ConnectionLimits())
     kept: WeakSet[Address] = WeakSet()
     for number in range(1000):
         address = Address(f"10.0.0.{number}")
@@ -112,7 +120,7 @@ def test_addresses_without_connections_are_not_kept() -> None:
 
 def test_the_rate_of_connections_is_limited() -> None:
     clock = FakeClock()
-    quotas, clients, brokers = quotas_of(Limits(Limit(rate=5)), clock)
+    quotas, clients, brokers = quotas_of(ConnectionLimits(ConnectionLimit(rate=5)), clock)
     accepted = 0
     while clock.monotonic_ms() < 60_000:
         while not clients.is_paused and accepted < 10_000:
@@ -126,7 +134,7 @@ def test_the_rate_of_connections_is_limited() -> None:
 
 def test_an_address_has_a_rate_of_new_connections() -> None:
     clock = FakeClock()
-    quotas, _, _ = quotas_of(Limits(address_rates={"": 1, "10.0.0.2": UNLIMITED}), clock)
+    quotas, _, _ = quotas_of(ConnectionLimits(address_rates={"": 1, "10.0.0.2": UNLIMITED}), clock)
     taken = 0
     for _ in range(600):
         taken += quotas.excess_ms("10.0.0.1") == 0
@@ -184,7 +192,9 @@ class Echo:
 
 
 @asynccontextmanager
-async def listening(limits: Limits, echo: Echo | None = None) -> AsyncIterator[tuple[ConnectionQuotas, Listener, int]]:
+async def listening(
+    limits: ConnectionLimits, echo: Echo | None = None
+) -> AsyncIterator[tuple[ConnectionQuotas, Listener, int]]:
     clock = SystemClock(asyncio.get_running_loop())
     quotas = ConnectionQuotas(clock, limits)
     memory = RequestMemory(1 << 40, clock)
@@ -203,7 +213,7 @@ async def ask(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
 
 
 async def test_clients_of_a_full_listener_are_served_when_there_is_room() -> None:
-    async with listening(Limits(Limit(2))) as (_, listener, port):
+    async with listening(ConnectionLimits(ConnectionLimit(2))) as (_, listener, port):
         kept = [await ask(port) for _ in range(2)]
         for reader, _ in kept:
             assert await reader.readexactly(6) == b"\0\0\0\2ok"
@@ -218,7 +228,7 @@ async def test_clients_of_a_full_listener_are_served_when_there_is_room() -> Non
 
 
 async def test_an_address_that_connects_too_fast_is_not_served() -> None:
-    async with listening(Limits(address_rates={"127.0.0.1": 1})) as (_, _, port):
+    async with listening(ConnectionLimits(address_rates={"127.0.0.1": 1})) as (_, _, port):
         clients = [await ask(port) for _ in range(30)]
         served = 0
         for reader, _ in clients:
@@ -232,7 +242,7 @@ async def test_an_address_that_connects_too_fast_is_not_served() -> None:
 
 
 async def test_an_address_over_its_limit_is_refused() -> None:
-    async with listening(Limits(per_address=1, overrides={"localhost": 2})) as (quotas, _, port):
+    async with listening(ConnectionLimits(per_address=1, overrides={"localhost": 2})) as (quotas, _, port):
 
         def may_have_two() -> bool:
             admitted = [quotas.admit("127.0.0.1") for _ in range(2)]
@@ -252,7 +262,7 @@ async def test_an_address_over_its_limit_is_refused() -> None:
 
 
 async def test_a_listener_does_not_count_connections_of_the_previous_one() -> None:
-    limits, echo = Limits(listeners={"CLIENTS": Limit(1)}), Echo()
+    limits, echo = ConnectionLimits(listeners={"CLIENTS": ConnectionLimit(1)}), Echo()
     async with listening(limits, echo) as (quotas, listener, port):
         _, slow = await asyncio.open_connection("127.0.0.1", port)
         large = 16 << 20

@@ -39,12 +39,12 @@ from klamm.server.fetching.fetch_sessions import FetchSessions
 from klamm.server.handlers import fetch, produce
 from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.network.dispatch import Dispatcher
-from klamm.server.network.listener import Limits, Listener
+from klamm.server.network.listener import Listener, ListenerLimits
 from klamm.server.network.memory import RequestMemory
 from klamm.server.replication.replicas import Replicas
 from klamm.server.replication.replication_context import ReplicationDependencies
 from klamm.server.replication.transaction_partitions import TransactionPartitions
-from klamm.server.replication.transaction_verification import Retries, TransactionVerification
+from klamm.server.replication.transaction_verification import RetryLimits, TransactionVerification
 
 Produced = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
 
@@ -99,7 +99,7 @@ class LabBroker:
             lambda: self.replicas.image,
             self.config.int("request.timeout.ms"),
         )
-        retries = Retries(
+        retries = RetryLimits(
             self.config.int("add.partitions.to.txn.retry.backoff.ms"),
             self.config.int("add.partitions.to.txn.retry.backoff.max.ms"),
         )
@@ -111,7 +111,7 @@ class LabBroker:
             TcpNetwork(),
             clock,
             RequestMemory(1 << 28, clock),
-            Limits(),
+            ListenerLimits(),
             self.replicas.read_done,
         )
         self.port = await self.listener.start("127.0.0.1", self.port)

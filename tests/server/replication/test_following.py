@@ -7,13 +7,13 @@ import pytest
 from klamm.kproto import errors
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.server.replication.following import (
+    ErrorAction,
     Restart,
     State,
     Truncation,
-    Verdict,
+    action_for_error,
     begin,
     fetch_version,
-    judge,
     restart,
     truncation,
 )
@@ -76,17 +76,17 @@ def test_restart(own_end: int, leader_start: int, leader_end: int, expected: Res
 @pytest.mark.parametrize(
     ("code", "asked", "now", "expected"),
     [
-        (errors.OFFSET_OUT_OF_RANGE, 4, 4, Verdict.ASK_OFFSETS),
-        (errors.FENCED_LEADER_EPOCH, 4, 4, Verdict.FAIL),
-        (errors.FENCED_LEADER_EPOCH, 4, 5, Verdict.RETRY_LATER),
-        (errors.UNKNOWN_LEADER_EPOCH, 4, 4, Verdict.RETRY_LATER),
-        (errors.NOT_LEADER_OR_FOLLOWER, 4, 4, Verdict.RETRY_LATER),
-        (errors.UNKNOWN_TOPIC_ID, 4, 4, Verdict.RETRY_LATER),
-        (errors.KAFKA_STORAGE_ERROR, 4, 4, Verdict.RETRY_LATER),
+        (errors.OFFSET_OUT_OF_RANGE, 4, 4, ErrorAction.ASK_OFFSETS),
+        (errors.FENCED_LEADER_EPOCH, 4, 4, ErrorAction.FAIL),
+        (errors.FENCED_LEADER_EPOCH, 4, 5, ErrorAction.RETRY_LATER),
+        (errors.UNKNOWN_LEADER_EPOCH, 4, 4, ErrorAction.RETRY_LATER),
+        (errors.NOT_LEADER_OR_FOLLOWER, 4, 4, ErrorAction.RETRY_LATER),
+        (errors.UNKNOWN_TOPIC_ID, 4, 4, ErrorAction.RETRY_LATER),
+        (errors.KAFKA_STORAGE_ERROR, 4, 4, ErrorAction.RETRY_LATER),
     ],
 )
-def test_errors(code: int, asked: int, now: int, expected: Verdict) -> None:
-    assert judge(code, asked, now) is expected
+def test_errors(code: int, asked: int, now: int, expected: ErrorAction) -> None:
+    assert action_for_error(code, asked, now) is expected
 
 
 @pytest.mark.parametrize(

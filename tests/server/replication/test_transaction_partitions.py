@@ -17,7 +17,7 @@ from klamm.kproto.messages.add_partitions_to_txn import (
 )
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
-from klamm.server.replication.transaction_partitions import Operation, TransactionPartitions
+from klamm.server.replication.transaction_partitions import TransactionOperation, TransactionPartitions
 from tests.clock import FakeClock
 from tests.server.handlers.group_broker import topic_records
 
@@ -48,7 +48,11 @@ class Channels:
         return reply
 
     def ask(
-        self, index: int, name: str = "x", producer: tuple[int, int] = PRODUCER, by: Operation = Operation.VERIFY
+        self,
+        index: int,
+        name: str = "x",
+        producer: tuple[int, int] = PRODUCER,
+        by: TransactionOperation = TransactionOperation.VERIFY,
     ) -> Reply[int]:
         return self.partitions.ask(name, producer, ("t", index), by)
 
@@ -88,7 +92,7 @@ def channels() -> Channels:
 
 
 def test_what_is_asked_together_is_one_request(channels: Channels) -> None:
-    first, second, other = channels.ask(0), channels.ask(1), channels.ask(0, "y", by=Operation.ADD)
+    first, second, other = channels.ask(0), channels.ask(1), channels.ask(0, "y", by=TransactionOperation.ADD)
     rows = channels.next().transactions
     assert [(row.transactional_id, row.verify_only, row.topics[0].partitions) for row in rows] == [
         ("x", True, [0, 1]),
@@ -106,13 +110,15 @@ def test_what_is_asked_together_is_one_request(channels: Channels) -> None:
 @pytest.mark.parametrize(
     ("operation", "code", "expected"),
     [
-        (Operation.VERIFY, errors.TRANSACTION_ABORTABLE, errors.INVALID_TXN_STATE),
-        (Operation.VERIFY_OR_ABORT, errors.TRANSACTION_ABORTABLE, errors.TRANSACTION_ABORTABLE),
-        (Operation.ADD, errors.PRODUCER_FENCED, errors.INVALID_PRODUCER_EPOCH),
-        (Operation.ADD, errors.CONCURRENT_TRANSACTIONS, errors.CONCURRENT_TRANSACTIONS),
+        (TransactionOperation.VERIFY, errors.TRANSACTION_ABORTABLE, errors.INVALID_TXN_STATE),
+        (TransactionOperation.VERIFY_OR_ABORT, errors.TRANSACTION_ABORTABLE, errors.TRANSACTION_ABORTABLE),
+        (TransactionOperation.ADD, errors.PRODUCER_FENCED, errors.INVALID_PRODUCER_EPOCH),
+        (TransactionOperation.ADD, errors.CONCURRENT_TRANSACTIONS, errors.CONCURRENT_TRANSACTIONS),
     ],
 )
-def test_errors_that_producers_expect(channels: Channels, operation: Operation, code: int, expected: int) -> None:
+def test_errors_that_producers_expect(
+    channels: Channels, operation: TransactionOperation, code: int, expected: int
+) -> None:
     reply = channels.ask(0, by=operation)
     channels.next()
     channels.respond(code)

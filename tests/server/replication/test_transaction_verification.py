@@ -17,8 +17,8 @@ from klamm.log.partition import validation
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.server.handlers import produce
-from klamm.server.replication.transaction_partitions import Operation
-from klamm.server.replication.transaction_verification import Retries, TransactionVerification
+from klamm.server.replication.transaction_partitions import TransactionOperation
+from klamm.server.replication.transaction_verification import RetryLimits, TransactionVerification
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab, Produced
 
 ABORTABLE, ADDS = 11, 12
@@ -29,9 +29,9 @@ class Coordinator:
     """Records the leader's queries until the test responds to them."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[Any, Operation, Reply[int]]] = []
+        self.asked: list[tuple[Any, TransactionOperation, Reply[int]]] = []
 
-    def ask(self, transactional_id: str, producer: Any, partition: Any, operation: Operation) -> Reply[int]:
+    def ask(self, transactional_id: str, producer: Any, partition: Any, operation: TransactionOperation) -> Reply[int]:
         reply: Reply[int] = Reply()
         self.asked.append(((transactional_id, producer, partition), operation, reply))
         return reply
@@ -62,7 +62,7 @@ async def started(lab: Lab, **settings: str) -> Coordinator:
         coordinator,  # type: ignore[arg-type]
         broker.settings,
         Runtime(lab.clock),
-        Retries(
+        RetryLimits(
             lab[1].config.int("add.partitions.to.txn.retry.backoff.ms"),
             lab[1].config.int("add.partitions.to.txn.retry.backoff.max.ms"),
         ),
@@ -114,7 +114,9 @@ async def test_batches_of_a_producer_wait_in_order_and_others_do_not(lab: Lab) -
     assert (await lab[1].produced()).base_offset == 0
     await asyncio.sleep(0)
     assert not any(result.done() for result in waiting)
-    assert [asked[:2] for asked in coordinator.asked] == [(("x", (5, 0), (TOPIC, 0)), Operation.VERIFY_OR_ABORT)]
+    assert [asked[:2] for asked in coordinator.asked] == [
+        (("x", (5, 0), (TOPIC, 0)), TransactionOperation.VERIFY_OR_ABORT)
+    ]
     coordinator.respond()
     assert [(await result).base_offset for result in waiting] == [1, 2, 3]
     assert (await send(lab, b"3", sequence=3)).base_offset == 4, "the transaction is open"
@@ -175,7 +177,7 @@ async def test_without_verification_nothing_is_asked(lab: Lab) -> None:
     assert (await send(lab)).error_code == errors.NONE
     assert not coordinator.asked
     adding = send(lab, producer=6, version=ADDS)
-    assert [asked[1] for asked in coordinator.asked] == [Operation.ADD], "the client relies on it"
+    assert [asked[1] for asked in coordinator.asked] == [TransactionOperation.ADD], "the client relies on it"
     coordinator.respond()
     assert (await adding).error_code == errors.NONE
 

@@ -10,15 +10,15 @@ import pytest
 from klamm.coordinators.shares.state_batches import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.server.shares.acquiring import FetchedBatch, Limits, acquire
+from klamm.server.shares.acquiring import AcquireLimits, FetchedBatch, acquire
 from klamm.server.shares.delivery import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledgement, Delivery
 
 LIMIT = 4
 FINAL = (2, 4)
 
 
-def limits(**changes: object) -> Limits:
-    return Limits(500, 500, False, 2000, LIMIT, 1000.0)._replace(**changes)  # type: ignore[arg-type]
+def limits(**changes: object) -> AcquireLimits:
+    return AcquireLimits(500, 500, False, 2000, LIMIT, 1000.0)._replace(**changes)  # type: ignore[arg-type]
 
 
 def log_from(offset: int, *sizes: int) -> list[FetchedBatch]:

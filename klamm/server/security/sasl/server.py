@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.connection import Connection
-    from klamm.server.network.listener import Server
+    from klamm.server.network.listener import RequestServer
     from klamm.server.network.responses import Encoded
     from klamm.server.security.sasl.exchange import Exchange, Identity, Mechanism
 
@@ -75,11 +75,11 @@ class _Client:
 
 
 class SaslServer:
-    """A `Server` that authenticates each connection with SASL before it passes requests on to `server`."""
+    """A `RequestServer` that authenticates each connection with SASL before it passes requests on to `server`."""
 
     def __init__(
         self,
-        server: Server,
+        server: RequestServer,
         settings: SaslSettings,
         clock: Clock,
         highest: Callable[[int, str | None], int] = lambda key, client_id: APIS[key].high,

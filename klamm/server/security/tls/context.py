@@ -14,7 +14,7 @@ from klamm.server.config.definitions import BROKER, definitions
 from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.tls.algorithms import JavaContext
-from klamm.server.security.tls.stores import Identity, StoreSettings, read_identity, read_trusted
+from klamm.server.security.tls.stores import KeyWithChain, StoreSettings, read_identity, read_trusted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Stores(NamedTuple):
     """A snapshot of the key store's and trust store's contents. None means that the store is not configured."""
 
     settings: StoreSettings
-    identity: Identity | None
+    identity: KeyWithChain | None
     trusted: list[bytes] | None
 
     @classmethod
@@ -80,7 +80,7 @@ class Stores(NamedTuple):
                 raise ConfigError(name, None, f"a trust store: certificate {number} is damaged") from None
         return context
 
-    def _load(self, context: ssl.SSLContext, identity: Identity) -> None:
+    def _load(self, context: ssl.SSLContext, identity: KeyWithChain) -> None:
         """Load the key and certificates. Python reads keys only from files, so this uses a private temporary file."""
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 

@@ -34,7 +34,7 @@ _KEYWORDS: Final = {
 _SPECIAL: Final = re.compile(r"""[,=+<>#;"\\]|^[ \r]+|[ \r]+$""")
 
 
-class Rule(NamedTuple):
+class MappingRule(NamedTuple):
     """A principal mapping rule. A `pattern` of None is the DEFAULT rule, which keeps the subject unchanged."""
 
     pattern: JavaPattern | None
@@ -51,7 +51,7 @@ class Rule(NamedTuple):
         return name.lower() if self.case == "L" else name.upper() if self.case == "U" else name
 
 
-def parse_rules(text: str) -> list[Rule]:
+def parse_rules(text: str) -> list[MappingRule]:
     """Parse comma-separated rules of the form `RULE:pattern/replacement/[LU]` or `DEFAULT`. Raises ConfigError."""
     rules, position = [], 0
     while position < len(text):
@@ -60,13 +60,13 @@ def parse_rules(text: str) -> list[Rule]:
             raise ConfigError(_SETTING, text, "DEFAULT, and rules of the form RULE:pattern/replacement/[LU]")
         position = match.end()
         if match[1]:
-            rules.append(Rule(None))
+            rules.append(MappingRule(None))
         elif match[2] is not None:
             try:
                 pattern = JavaPattern(match[2])
             except ValueError as error:
                 raise ConfigError(_SETTING, match[2], f"a regular expression: {error}") from None
-            rules.append(Rule(pattern, _replacement(match[3], pattern.group_count), match[4]))
+            rules.append(MappingRule(pattern, _replacement(match[3], pattern.group_count), match[4]))
     return rules
 
 
@@ -99,7 +99,7 @@ def _header_bytes(element: bytes) -> int:
     return 2 + (element[1] & 0x7F if element[1] & 0x80 else 0)
 
 
-def principal_of(certificate: bytes, rules: Sequence[Rule]) -> str | None:
+def principal_of(certificate: bytes, rules: Sequence[MappingRule]) -> str | None:
     """Return the principal for a DER certificate, or None if no rule matches, in which case Kafka rejects
     the client.
     """

@@ -6,20 +6,20 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm.runtime.reply import Reply
-from klamm.server.security.tls.principals import Rule, principal_of
+from klamm.server.security.tls.principals import MappingRule, principal_of
 
 if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
-    from klamm.server.network.listener import Server
+    from klamm.server.network.listener import RequestServer
     from klamm.server.network.responses import Encoded
 
 log = logging.getLogger(__name__)
 
 
 class CertificateServer:
-    """A `Server` that sets each connection's principal from its certificate, and passes requests on to `server`."""
+    """A `RequestServer` wrapper that sets each connection's principal from its certificate."""
 
-    def __init__(self, server: Server, mapping_rules: list[Rule]) -> None:
+    def __init__(self, server: RequestServer, mapping_rules: list[MappingRule]) -> None:
         self._server, self._rules = server, mapping_rules
         self.listener_name = server.listener_name
 

@@ -57,14 +57,14 @@ def settings_of_client(texts: Mapping[str, str], properties: Mapping[str, str] =
     )
 
 
-class Identity(NamedTuple):
+class KeyWithChain(NamedTuple):
     """A `cryptography` private key and its certificate chain, leaf first."""
 
     key: Any
     chain: list[x509.Certificate]
 
 
-def read_identity(settings: StoreSettings) -> Identity | None:
+def read_identity(settings: StoreSettings) -> KeyWithChain | None:
     """Read the private key and its certificates, or return None if no key store is set. Raises ConfigError."""
     key_password, store_password = settings.text("ssl.key.password"), settings.text(f"{_KEY}.password")
     key, location = _text_or_location(settings, f"{_KEY}.key", f"{_KEY}.location")
@@ -141,7 +141,7 @@ def _read(location: str, store: str, store_type: str | None) -> str | bytes:
     return text
 
 
-def _identity(key: Any, chain: list[bytes]) -> Identity:
+def _identity(key: Any, chain: list[bytes]) -> KeyWithChain:
     from cryptography import x509
     from cryptography.exceptions import UnsupportedAlgorithm
 
@@ -154,16 +154,16 @@ def _identity(key: Any, chain: list[bytes]) -> Identity:
         raise ValueError("no certificate belongs to the private key")
     if not is_own[0]:
         raise ValueError(f"the certificate of the private key must be the first, not number {is_own.index(True) + 1}")
-    return Identity(key, certificates)
+    return KeyWithChain(key, certificates)
 
 
-def _identity_of_pkcs12(data: bytes, password: str | None) -> Identity:
+def _identity_of_pkcs12(data: bytes, password: str | None) -> KeyWithChain:
     store = _open_pkcs12(data, password)
     if store.key is None:
         raise ValueError("it has no private key")
     if store.cert is None:
         raise ValueError("no certificate belongs to the private key")
-    return Identity(store.key, [each.certificate for each in (store.cert, *store.additional_certs)])
+    return KeyWithChain(store.key, [each.certificate for each in (store.cert, *store.additional_certs)])
 
 
 def _open_pkcs12(data: bytes, password: str | None) -> Any:
