@@ -153,8 +153,9 @@ class DirectoryReports:
             f"the controller has not accepted the report of failed log directory {uuid_text(directory_id)} within "
             f"log.dir.failure.timeout.ms={self._failure_timeout_ms:.0f}"
         )
+        is_reporting = bool(self._unreported)  # then `_report` goes on until this one is reported too
         self._unreported[directory_id] = self._clock.call_later(self._failure_timeout_ms, lambda: self._give_up(reason))
-        if self._report_timer is None:
+        if not is_reporting:
             self._start(self._report())
 
     async def _report(self) -> None:

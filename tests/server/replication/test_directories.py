@@ -15,6 +15,7 @@ from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsRe
 from klamm.kproto.schema import Message
 from klamm.runtime.reply import Reply
 from klamm.server.replication.directory_reports import DirectoryReports
+from tests.clock import FakeClock
 
 TOPIC_ID, HERE, THERE = b"t" * 16, b"h" * 16, b"e" * 16
 Told = AssignReplicasToDirsResponse.DirectoryData
@@ -112,3 +113,25 @@ async def test_assignments_of_deleted_replicas_are_not_retried(clock: Clock, cod
     reports(controller, clock).assign(TOPIC_ID, 0, HERE)
     await at_rest()
     assert controller.asked == [[(HERE, 0)]]
+
+
+async def test_two_directories_that_fail_together_are_reported() -> None:
+    """The broker has a third directory, so it must keep running."""
+    reported: list[bytes] = []
+    reasons: list[str] = []
+
+    async def report_offline(directory_ids: list[bytes]) -> None:
+        await asyncio.sleep(0)
+        reported.extend(directory_ids)
+
+    lifecycle: Any = SimpleNamespace(report_offline=report_offline)
+    clock = FakeClock()
+    directories = DirectoryReports(
+        Controller({}), lifecycle, clock, node_id=1, retry_ms=100, failure_timeout_ms=1000, give_up=reasons.append
+    )
+    directories.directory_failed(HERE)
+    directories.directory_failed(THERE)
+    await at_rest()
+    clock.advance(2000)
+    assert reasons == []
+    assert reported == [HERE, THERE]
