@@ -22,6 +22,7 @@ class Rate:
     def add(self, now_ms: float, amount: float = 1) -> None:
         windows = self._windows
         if not windows or now_ms - windows[-1][0] >= self._window_ms:
+            self._expire(now_ms)
             windows.append([now_ms, 0])
         windows[-1][1] += amount
 
@@ -33,16 +34,26 @@ class Rate:
         """Return whether all windows have expired."""
         return not self._windows or now_ms - self._windows[-1][0] >= self._window_count * self._window_ms
 
+    def per_second(self, now_ms: float) -> float:
+        """Return the current rate."""
+        self._expire(now_ms)
+        if not self._windows:
+            return 0.0
+        return sum(amount for _, amount in self._windows) * 1000 / self._elapsed_ms(now_ms)
+
     def excess_ms(self, now_ms: float, rate_max: float, wait_max_ms: float = math.inf) -> float:
         """Return how long to wait until the rate drops to `rate_max` per second."""
-        windows = self._windows
-        while windows and now_ms - windows[0][0] >= self._window_count * self._window_ms:
-            windows.popleft()
-        if not windows:
+        rate = self.per_second(now_ms)
+        if rate <= max(rate_max, 0):
             return 0.0
-        elapsed_ms = max(now_ms - windows[0][0], (self._window_count - 1) * self._window_ms, self._window_ms)
-        rate = sum(amount for _, amount in windows) * 1000 / elapsed_ms
-        return max(0.0, min((rate - rate_max) / max(rate_max, 1e-9) * elapsed_ms, wait_max_ms))
+        return min((rate - rate_max) / max(rate_max, 1e-9) * self._elapsed_ms(now_ms), wait_max_ms)
+
+    def _elapsed_ms(self, now_ms: float) -> float:
+        return max(now_ms - self._windows[0][0], (self._window_count - 1) * self._window_ms, self._window_ms)
+
+    def _expire(self, now_ms: float) -> None:
+        while self._windows and now_ms - self._windows[0][0] >= self._window_count * self._window_ms:
+            self._windows.popleft()
 
 
 class TokenBucket:

@@ -6,9 +6,10 @@ never in-sync ones.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
+
+from klamm.server.quotas.rate import Rate
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
@@ -38,8 +39,7 @@ class ReplicationQuota:
         self._clock = clock
         self._node_id = str(node_id)
         self._throttled = throttled
-        self._window_count, self._window_ms = window_count, window_ms
-        self._windows: deque[tuple[float, int]] = deque()  # (start time, bytes)
+        self._rate = Rate(window_count, window_ms)
         self._topics: dict[str, frozenset[str]] = {}
 
     def reconfigure(self, rate_max: float) -> None:
@@ -64,28 +64,12 @@ class ReplicationQuota:
 
     def record(self, size_bytes: int) -> None:
         """Count bytes of throttled replicas."""
-        now_ms = self._clock.monotonic_ms()
-        windows = self._windows
-        if windows and now_ms - windows[-1][0] < self._window_ms:
-            windows[-1] = windows[-1][0], windows[-1][1] + size_bytes
-        else:
-            windows.append((now_ms, size_bytes))
-        self._forget(now_ms)
-
-    def _forget(self, now_ms: float) -> None:
-        oldest_ms = now_ms - self._window_count * self._window_ms
-        while self._windows and self._windows[0][0] <= oldest_ms:
-            self._windows.popleft()
+        self._rate.add(self._clock.monotonic_ms(), size_bytes)
 
     @property
     def rate(self) -> float:
-        """The current rate in bytes per second. The elapsed time counts as at least all windows but one."""
-        now_ms = self._clock.monotonic_ms()
-        self._forget(now_ms)
-        if not self._windows:
-            return 0.0
-        over_ms = max(now_ms - self._windows[0][0], (self._window_count - 1) * self._window_ms)
-        return sum(size for _, size in self._windows) * 1000 / over_ms
+        """The current rate in bytes per second."""
+        return self._rate.per_second(self._clock.monotonic_ms())
 
     def is_exceeded(self) -> bool:
         return self.rate > self.rate_max
