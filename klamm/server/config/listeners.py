@@ -128,6 +128,12 @@ def parse_listeners(key: str, entries: Sequence[str], protocols: Mapping[str, st
     return tuple(endpoints)
 
 
+def split_protocol_map(text: str) -> dict[str, str]:
+    """Return the protocols in listener.security.protocol.map by listener name, in upper case and not validated."""
+    pairs = (entry.upper().rpartition(":") for entry in split_list(text) if entry)
+    return {name.strip(): protocol.strip() for name, _, protocol in pairs}
+
+
 def _not_created(entries: Sequence[str], reason: str) -> str:
     """Return Kafka's error message for invalid listeners."""
     return f"Error creating broker listeners from '[{', '.join(entries)}]': {reason}"

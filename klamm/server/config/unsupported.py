@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER, is_open_by_default
 from klamm.server.config.listener_settings import OAUTHBEARER, SERVER_HANDLER, ListenerSettings
-from klamm.server.config.listeners import PROTECTED
+from klamm.server.config.listeners import PROTECTED, PROTOCOL_MAP, split_protocol_map
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
@@ -101,10 +101,7 @@ def _classes(listener: ListenerSettings) -> Iterator[tuple[str, tuple[str, ...],
 
 def _listeners(texts: Mapping[str, str]) -> list[ListenerSettings]:
     """Return the node's listeners from its unparsed settings, which may be incomplete or invalid."""
-    protocols = {}
-    for pair in _entries(texts.get("listener.security.protocol.map", "")):
-        name, _, protocol = pair.rpartition(":")
-        protocols[name.strip().upper()] = protocol.strip().upper()
+    protocols = split_protocol_map(texts.get(PROTOCOL_MAP, ""))
     names = [entry.partition("://")[0].upper() for entry in _entries(texts.get("listeners", "PLAINTEXT"))]
     return [ListenerSettings(texts, name, protocols.get(name, name)) for name in names]
 

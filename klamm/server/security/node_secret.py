@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.uuids import uuid_text
 from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
-from klamm.server.config.listeners import SECURITY_PROTOCOLS
+from klamm.server.config.listeners import PROTECTED, PROTOCOL_MAP, SECURITY_PROTOCOLS, split_protocol_map
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 
@@ -27,7 +27,6 @@ _LOGIN_MODULES: Final = {
     "SCRAM": "scram.ScramLoginModule",
     "OAUTHBEARER": "oauthbearer.OAuthBearerLoginModule",
 }
-_PROTOCOL_MAP: Final = "listener.security.protocol.map"
 
 
 def secret_from(environ: Mapping[str, str]) -> str:
@@ -62,10 +61,10 @@ def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
 def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:
     """Return overrides for `given` that restrict the named listeners to nodes, and make nodes super users."""
     login = jaas_config("PLAIN", {"username": NODE_USER, "password": secret, f"user_{NODE_USER}": secret})
-    entries = given.get(_PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)).split(",")
-    kept = [entry for entry in entries if entry.strip() and entry.partition(":")[0].strip().upper() not in listeners]
+    protocols = split_protocol_map(given.get(PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)))
+    kept = [f"{name}:{protocol}" for name, protocol in protocols.items() if name not in listeners]
     settings = {
-        _PROTOCOL_MAP: ",".join([*kept, *(f"{name}:SASL_PLAINTEXT" for name in listeners)]),
+        PROTOCOL_MAP: ",".join([*kept, *(f"{name}:SASL_PLAINTEXT" for name in listeners)]),
         "sasl.mechanism.controller.protocol": "PLAIN",
     }
     for name in listeners:
@@ -82,8 +81,8 @@ def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
     They are needed because a controller serves only super users until it has loaded the ACLs from the quorum.
     """
     authorizer = authorizer_settings(given)
-    protocols = given.get(_PROTOCOL_MAP, "").upper().replace(" ", "")
-    if authorizer is None or ANONYMOUS in authorizer.super_users or re.search(f"{CONTROLLER}:S", protocols):
+    is_secured = split_protocol_map(given.get(PROTOCOL_MAP, "")).get(CONTROLLER) in PROTECTED
+    if authorizer is None or ANONYMOUS in authorizer.super_users or is_secured:
         return {}
     return only_for_nodes([CONTROLLER], secret, given)
 

@@ -10,7 +10,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS, PROTOCOL_MAP
+from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS, PROTOCOL_MAP, split_protocol_map
 from klamm.server.config.sources.environment import STORE_VARIABLES, Variable, file_content
 from klamm.server.config.values import ConfigError, split_list
 
@@ -30,8 +30,7 @@ class ImageSettings:
         self.warnings: list[str] = []
         self.scram_users: dict[tuple[str, str], str] = {}
         """The SCRAM passwords for a new cluster, by (mechanism, user)."""
-        pairs = (pair.upper().rpartition(":") for pair in self.entries(PROTOCOL_MAP))
-        mapped = {name.strip(): protocol.strip() for name, _, protocol in pairs}
+        mapped = split_protocol_map(self.texts.get(PROTOCOL_MAP, ""))
         self.opened = [
             entry.partition("://")[0].upper() for entry in self.entries(LISTENERS) + self.entries(ADVERTISED)
         ]
