@@ -22,6 +22,12 @@ CLIENT_AUTH: Final = "ssl.client.auth"
 JAAS_CONFIG: Final = "sasl.jaas.config"
 SERVER_HANDLER: Final = "sasl.server.callback.handler.class"
 LOGIN_HANDLER: Final = "sasl.login.callback.handler.class"
+LOGIN_MODULES: Final = {
+    "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
+    "SCRAM": "org.apache.kafka.common.security.scram.ScramLoginModule",
+    OAUTHBEARER: "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+}
+"""Kafka's login module class for each family of SASL mechanisms."""
 STORE_KEYS: Final = ("ssl.keystore.", "ssl.key.password", "ssl.truststore.")
 """The prefixes of the keys that can be changed for an open listener."""
 
@@ -87,6 +93,19 @@ class ListenerSettings(NamedTuple):
         """Return these settings, followed by the settings of each enabled SASL mechanism."""
         enabled = self.get("sasl.enabled.mechanisms") if self.protocol.startswith("SASL_") else ()
         return [self, *map(self.of, enabled)]
+
+
+def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
+    """Return a `sasl.jaas.config` value with the mechanism's login module and these options."""
+
+    def quoted(text: str) -> str:
+        return '"{}"'.format(text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r"))
+
+    def word(name: str) -> str:
+        return name if name[:1] != "-" and name.replace("-", "_").isidentifier() else quoted(name)
+
+    pairs = (f"{word(name)}={quoted(value)}" for name, value in options.items())
+    return " ".join([LOGIN_MODULES[mechanism.partition("-")[0]], "required", *pairs]) + ";"
 
 
 def prefixed_key(name: str) -> ConfigKey | None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.uuids import uuid_text
 from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
+from klamm.server.config.listener_settings import jaas_config as jaas_config
 from klamm.server.config.listeners import PROTECTED, PROTOCOL_MAP, SECURITY_PROTOCOLS, split_protocol_map
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
@@ -22,11 +23,6 @@ if TYPE_CHECKING:
 VARIABLE: Final = "KLAMM_NODE_SECRET"
 NODE_USER: Final = "klamm-node"
 NODE_PRINCIPAL: Final = f"User:{NODE_USER}"
-_LOGIN_MODULES: Final = {
-    "PLAIN": "plain.PlainLoginModule",
-    "SCRAM": "scram.ScramLoginModule",
-    "OAUTHBEARER": "oauthbearer.OAuthBearerLoginModule",
-}
 
 
 def secret_from(environ: Mapping[str, str]) -> str:
@@ -50,12 +46,6 @@ def node_login(secret: str) -> SaslLogin:
     from klamm.client.sasl_login import SaslLogin
 
     return SaslLogin("PLAIN", NODE_USER, secret)
-
-
-def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
-    """Return the `sasl.jaas.config` for a login that klamm sets up. The values must not need escaping."""
-    module = f"org.apache.kafka.common.security.{_LOGIN_MODULES[mechanism.partition('-')[0]]}"
-    return " ".join([module, "required", *(f'{name}="{value}"' for name, value in options.items())]) + ";"
 
 
 def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:

@@ -18,7 +18,7 @@ from klamm.kproto.errors import INVALID_REQUEST
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.security.node_secret import jaas_config
+from klamm.server.config.listener_settings import jaas_config
 from tests.served_node import started_node
 
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.metadata.scram_keys import MECHANISMS as SCRAM
+from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.listeners import CONTROLLER_NAMES, PROTECTED
 from klamm.server.config.sources.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content, is_for_bitnami
 from klamm.server.config.sources.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings, add_stores
@@ -32,10 +33,7 @@ _OLD_NAMES: Final = {
     "KAFKA_CLIENT_LISTENER_NAME": "KAFKA_CLIENT_LISTENER",
 }
 _MECHANISMS: Final = "sasl.enabled.mechanisms"
-_MODULES: Final = {
-    "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
-    **dict.fromkeys(SCRAM, "org.apache.kafka.common.security.scram.ScramLoginModule"),
-}
+_PASSWORD_MECHANISMS: Final = ("PLAIN", *SCRAM)
 # Kind of connection between nodes -> the default user, and the setting with the mechanism.
 _NODE_LOGINS: Final = {
     "INTER_BROKER": ("user", "sasl.mechanism.inter.broker.protocol"),
@@ -170,7 +168,7 @@ def _add_client_auth_of_listener(image: ImageSettings, variable: str, listener: 
 
 def _add_logins(image: ImageSettings) -> None:
     if not image.has("sasl.kerberos.service.name", "gssapi.sasl.jaas.config"):  # Kafka's default is GSSAPI
-        image.add_default(_DEFAULT, _MECHANISMS, ",".join(_MODULES))
+        image.add_default(_DEFAULT, _MECHANISMS, ",".join(_PASSWORD_MECHANISMS))
     jaas_file = _find(image, "kafka_jaas.conf")
     if jaas_file is not None:
         image.add_default(jaas_file, JAAS_FILE, jaas_file)
@@ -195,13 +193,13 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
     node_mechanism = image.texts.get(_NODE_LOGINS[kind][1], "").strip() if kind else ""
     if (
         kind == "CONTROLLER"
-        and node_mechanism in _MODULES
+        and node_mechanism in _PASSWORD_MECHANISMS
         and not uses_file
         and not image.has(f"{prefix}{node_mechanism.lower()}.sasl.jaas.config")
     ):
         image.add_default(_DEFAULT, prefix + _MECHANISMS, node_mechanism)
     for mechanism in image.entries(prefix + _MECHANISMS) or image.entries(_MECHANISMS):
-        if mechanism not in _MODULES or (listener not in image.opened and mechanism != node_mechanism):
+        if mechanism not in _PASSWORD_MECHANISMS or (listener not in image.opened and mechanism != node_mechanism):
             continue
         name = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
         needs_module = name not in image.texts and not uses_file
@@ -219,7 +217,7 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
             image.ignore(_USERS, f"for PLAIN on {listener}, a login module is set")
         if needs_module:
             options = login | {f"user_{user}": secret for user, secret in users.items() if mechanism not in SCRAM}
-            image.add(_USERS, name, _login_module(mechanism, options))
+            image.add(_USERS, name, jaas_config(mechanism, options))
 
 
 def _client_users(image: ImageSettings) -> dict[str, str]:
@@ -247,14 +245,6 @@ def _password(image: ImageSettings, variable: str) -> str:
     return _value(image, variable) or _DEFAULT_PASSWORD
 
 
-def _login_module(mechanism: str, options: dict[str, str]) -> str:
-    def quoted(text: str) -> str:
-        return '"{}"'.format(text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r"))
-
-    pairs = (f"{name if name.isidentifier() else quoted(name)}={quoted(value)}" for name, value in options.items())
-    return " ".join([_MODULES[mechanism], "required", *pairs]) + ";"
-
-
 # -- clients --
 
 
@@ -270,10 +260,10 @@ def client_settings(image: ImageSettings) -> dict[str, str]:
     if protocol in PROTECTED:
         settings["security.protocol"] = protocol
     enabled = image.entries(f"listener.name.{listener.lower()}.{_MECHANISMS}") or image.entries(_MECHANISMS)
-    strongest = next((name for name in reversed(_MODULES) if name in enabled), "")
+    strongest = next((name for name in reversed(_PASSWORD_MECHANISMS) if name in enabled), "")
     mechanism = image.variable("KAFKA_CLIENT_SASL_MECHANISM") or strongest
-    if protocol.startswith("SASL_") and mechanism in _MODULES:
+    if protocol.startswith("SASL_") and mechanism in _PASSWORD_MECHANISMS:
         user, password = next(iter(_client_users(image).items()))
         settings["sasl.mechanism"] = mechanism
-        settings["sasl.jaas.config"] = _login_module(mechanism, {"username": user, "password": password})
+        settings["sasl.jaas.config"] = jaas_config(mechanism, {"username": user, "password": password})
     return settings

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS
-from klamm.server.config.listener_settings import JAAS_CONFIG, OAUTHBEARER, SERVER_HANDLER
+from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_MODULES, OAUTHBEARER, SERVER_HANDLER
 from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl import jaas
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from klamm.server.security.sasl.oauthbearer import Validate
 
 PLAIN: Final = "PLAIN"
-PLAIN_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
 GSSAPI: Final = "GSSAPI"
 _OAUTH: Final = "sasl.oauthbearer"
 _USER: Final = "user_"
@@ -128,7 +127,7 @@ def _passwords(modules: list[LoginModule]) -> Mapping[str, str]:
     return {
         option.removeprefix(_USER): value
         for module in reversed(modules)  # so that the first module that lists a user wins
-        if module.name == PLAIN_MODULE
+        if module.name == LOGIN_MODULES[PLAIN]
         for option, value in module.options.items()
         if option.startswith(_USER)
     }
