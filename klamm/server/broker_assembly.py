@@ -63,7 +63,7 @@ def new_broker(
         config.int("controller.socket.timeout.ms"),
         config.int("broker.session.timeout.ms") / 2,
     )
-    if "broker" in config.roles:
+    if config.is_broker:
         broker.channels = to_brokers
         _add_broker_parts(broker, to_brokers)
     return broker

@@ -98,7 +98,7 @@ class Node:
         self._new_io = new_io
         self._optional_services = optional_services
         self._listeners: NodeListeners | None = None
-        self._is_broker, self._is_controller = "broker" in config.roles, "controller" in config.roles
+        self._is_broker, self._is_controller = config.is_broker, config.is_controller
         self._is_open = self._is_writing = self._has_metadata = self._has_left = False
         self._services: list[Service] = []
         self._started: list[Service] = []

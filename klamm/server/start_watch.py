@@ -42,6 +42,6 @@ def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
     text = "no leader of the metadata quorum is known" + (f" at {addresses}" if addresses else "")
     if len(voter_ids) > 1:
         text += f"; a majority of the controllers {', '.join(map(str, voter_ids))} must be running"
-    elif "controller" in config.roles and not voter_ids and not config.quorum_voters:
+    elif config.is_controller and not voter_ids and not config.quorum_voters:
         text += "; the controllers of a new cluster must be formatted first: klamm format --initial-controllers"
     return text

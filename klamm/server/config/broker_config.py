@@ -237,6 +237,14 @@ class BrokerConfig:
         return frozenset(self.strings("process.roles"))
 
     @property
+    def is_broker(self) -> Boolean:
+        return "broker" in self.roles
+
+    @property
+    def is_controller(self) -> Boolean:
+        return "controller" in self.roles
+
+    @property
     def node_id(self) -> Integer:
         return self.int("node.id")
 

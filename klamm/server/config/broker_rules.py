@@ -114,7 +114,7 @@ def _check_quorum(config: BrokerConfig) -> None:
         expected = "host:port entries, as controller.quorum.voters is not set"
         raise ConfigError("controller.quorum.bootstrap.servers", "", expected)
     listed = ",".join(config.strings("controller.quorum.voters"))
-    if "controller" in config.roles:
+    if config.is_controller:
         if voters and config.node_id not in voters:
             expected = f"an entry for node {config.node_id}, as it is a controller"
             raise ConfigError("controller.quorum.voters", listed, expected)
@@ -148,7 +148,7 @@ def _check_logs(config: BrokerConfig) -> None:
     if config.bool("remote.log.storage.system.enable"):
         check_tiered_retention(inherited_values(TOPIC, config.layers()))
     cordoned = config.strings("cordoned.log.dirs")
-    if "broker" not in config.roles or cordoned == ("*",):
+    if not config.is_broker or cordoned == ("*",):
         return
     if missing := [path for path in cordoned if path not in config.log_dirs]:
         sent = "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : "
@@ -180,7 +180,7 @@ def _check_network(config: BrokerConfig) -> None:
         )
     mechanism = config.string("sasl.mechanism.inter.broker.protocol")
     inter_broker = config.listeners.inter_broker
-    if config.listeners.inter_broker_security_protocol.startswith("SASL_") and "broker" in config.roles:
+    if config.listeners.inter_broker_security_protocol.startswith("SASL_") and config.is_broker:
         enabled = config.strings("sasl.enabled.mechanisms", inter_broker)
         if mechanism not in enabled:
             expected = f"a mechanism of sasl.enabled.mechanisms: {', '.join(enabled)}"

@@ -27,7 +27,6 @@ from klamm.server.config.values import parse, render
 from klamm.tuples import NamedTuple
 
 # ConfigSource of DescribeConfigs.
-UNKNOWN_SOURCE: Final = 0
 DYNAMIC_TOPIC_CONFIG: Final = 1
 DYNAMIC_BROKER_CONFIG: Final = 2
 DYNAMIC_DEFAULT_BROKER_CONFIG: Final = 3

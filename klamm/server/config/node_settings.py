@@ -28,7 +28,7 @@ def is_standalone(config: BrokerConfig) -> bool:
 
     It does not if the configuration lists voters, or other nodes as bootstrap servers.
     """
-    if "controller" not in config.roles or config.quorum_voters:
+    if not config.is_controller or config.quorum_voters:
         return False
     # Port 0 means this node, see sources/profiles.py.
     own = {0, *(endpoint.port for endpoint in config.listeners.controller)}
@@ -85,7 +85,7 @@ def cordoned_paths(settings: Settings, image: MetadataImage, log_dirs: Iterable[
 def metadata_settings(config: BrokerConfig) -> MetadataSettings:
     """Return the settings for `MetadataNode`."""
     listener_name = config.listeners.controller_names[0] if config.listeners.controller_names else "CONTROLLER"
-    is_controller = "controller" in config.roles
+    is_controller = config.is_controller
     secret_key = config.get("delegation.token.secret.key")
     return MetadataSettings(
         topic_defaults=TopicDefaults(
@@ -103,7 +103,7 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
         ),
         # Port 0 means this node, see sources/profiles.py, so there is no address to contact.
         bootstrap_servers=tuple((s.host, s.port) for s in config.quorum_bootstrap_servers if s.port),
-        is_broker="broker" in config.roles,
+        is_broker=config.is_broker,
         quorum=RaftSettings(
             listener_name=listener_name,
             election_timeout_ms=config.int("controller.quorum.election.timeout.ms"),

@@ -70,6 +70,7 @@ class FetchSession:
         self.id = session_id
         self.by_id = by_id
         self.wants = wants
+        """The session's partitions by (topic name or id, partition), in the order in which they are read."""
         self.epoch = 1
         self.last_used_ms = now_ms
         self.replica_id = -1
@@ -142,6 +143,7 @@ class FetchSessions:
             if request.session_id and (old := self._sessions.pop(request.session_id, None)) is not None:
                 old.closed()
             if epoch == FINAL_EPOCH and new is FetchSession:
+                # `_requested` is inlined here and in `_apply`, because the generator slows down every fetch.
                 wants = {}
                 for topic in request.topics:
                     name: str | bytes = topic.topic_id if by_id else topic.topic
@@ -154,21 +156,21 @@ class FetchSessions:
             if epoch == INITIAL_EPOCH:
                 self._keep(session, now_ms)
             return FetchContext(session.wants, session if session.id or session.replica_id >= 0 else None, False)
-        found = self._sessions.get(request.session_id)
-        if found is None:
+        existing = self._sessions.get(request.session_id)
+        if existing is None:
             raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
-        if found.by_id != by_id:
+        if existing.by_id != by_id:
             raise KafkaError(errors.FETCH_SESSION_TOPIC_ID_ERROR)
-        if found.epoch != epoch:
+        if existing.epoch != epoch:
             raise KafkaError(errors.INVALID_FETCH_SESSION_EPOCH)
-        self._apply(found, request, by_id)
-        found.epoch = 1 if epoch == _EPOCH_MAX else epoch + 1
-        found.last_used_ms = now_ms
-        if not found.wants:
-            del self._sessions[found.id]
-            found.closed()
+        self._apply(existing, request, by_id)
+        existing.epoch = 1 if epoch == _EPOCH_MAX else epoch + 1
+        existing.last_used_ms = now_ms
+        if not existing.wants:
+            del self._sessions[existing.id]
+            existing.closed()
             return FetchContext({}, None, True)
-        return FetchContext(found.wants, found, True)
+        return FetchContext(existing.wants, existing, True)
 
     def check_owner(self, session_id: int, principal: str) -> None:
         """Raise KafkaError if another principal opened the session.

@@ -110,8 +110,8 @@ class _ConsumerFetch:
         self._poll = context.long_poll if request.min_bytes <= 1 else None
 
     def begin(self) -> None:
-        """Reset the byte count, to read the partitions from the start."""
-        self._size = 0
+        """Forget the last read, to read the partitions from the start."""
+        self._size, self._has_idle = 0, False
 
     def read(self, wants: Iterable[CachedPartition], may_wait: bool = False) -> bool:
         """Read `wants` into `results`. Return True to respond now, because there are enough bytes or an error.
@@ -285,7 +285,7 @@ class _ConsumerFetch:
 
     def finish(self) -> None:
         """Read again after the wait, and respond."""
-        self._size, self._has_idle = 0, False
+        self.begin()
         self.read(self.fetch.wants.values())
         self.reply.resolve(self.response())
 

@@ -87,7 +87,9 @@ class Call:
         self._fault: InjectedFault | None = None
         self._refused: Sequence[Any] = ()
         """The results for topics that the controller mutation quota has rejected."""
-        self._usage = None if policies.quotas is None else Usage(broker.clock, request_bytes)
+        self._usage = None
+        if policies.quotas is not None:
+            self._usage = Usage(broker.clock, request_bytes, has_connection=connection is not None)
         self._observers = policies.observers and [each for each in policies.observers if each.wants(self.context)]
         if self._observers:
             self.began_ms = self.handled_ms = broker.clock.monotonic_ms()

@@ -96,7 +96,7 @@ class MetadataQuotas:
         elif quota is Quota.FETCH:
             waits.append(self._excess_ms(CONSUMER, user, client_id, _fetched_bytes(usage.response)))
             # An HTTP request has no connection to mute. It keeps its records, and its response is delayed.
-            is_withheld = not self._is_lenient and context.api_key == apis.FETCH and context.connection_id >= 0
+            is_withheld = not self._is_lenient and context.api_key == apis.FETCH and usage.has_connection
             if round(max(waits)) and is_withheld:
                 self._withhold(user, client_id, usage.response)
         elif quota is Quota.CONTROLLER_MUTATION:

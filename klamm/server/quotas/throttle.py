@@ -39,10 +39,12 @@ class Quota(Enum):
 class Usage:
     """The resources that one request has used."""
 
-    __slots__ = ("_clock", "mutation_ms", "request", "request_bytes", "response", "time_ms")
+    __slots__ = ("_clock", "has_connection", "mutation_ms", "request", "request_bytes", "response", "time_ms")
 
-    def __init__(self, clock: Clock, request_bytes: int) -> None:
+    def __init__(self, clock: Clock, request_bytes: int, *, has_connection: bool = True) -> None:
         self._clock = clock
+        self.has_connection = has_connection
+        """Whether the request came on a Kafka connection, which can be muted. HTTP requests do not."""
         self.request_bytes = request_bytes
         self.request: Message | None = None
         """The decoded request, or None for a small request that was served without message objects."""
