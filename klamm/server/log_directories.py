@@ -88,7 +88,7 @@ class LogDirectories(Service):
         if metadata_log is not None and metadata_log.log_dir is directory:
             self._fail(f"the directory of the metadata log, {directory.path}, has failed: {directory.reason}")
         elif not log_dirs.online:
-            self._fail(f"all log directories have failed, {directory.path} as the last one: {directory.reason}")
+            self._fail(f"all log directories have failed, most recently {directory.path}: {directory.reason}")
         elif self._reports is not None:
             log.warning("%d partitions in %s are offline until this node restarts", len(logs), directory.path)
             self._broker.replicas.on_directory_offline(logs)

@@ -118,7 +118,7 @@ class LostData:
                 if self._is_lost(replica, self._node_id):  # otherwise `Replicas` would wait for a leader
                     self._log_dirs.create(*replica.key, replica.topic_id, settings.log_config(image, replica.key[0]))
         if fetched:
-            log.warning("%s: missing on this node, and fetched again when another replica leads", _names(fetched))
+            log.warning("%s: missing on this node, and will be refetched when another replica leads", _names(fetched))
         if empty:
             log.warning("%s: missing on every broker, and empty from now on", _names(empty))
         if offline:

@@ -47,7 +47,7 @@ class PeriodicWork(Service):
             try:
                 work()
             except Exception:
-                log.exception("periodic work (%s) failed", setting)
+                log.exception("the periodic task for %s failed", setting)
             self._timers[setting] = clock.call_later(interval_ms, run)
 
         if interval_ms < _NEVER_MS:

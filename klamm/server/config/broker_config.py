@@ -334,7 +334,7 @@ class _ConfigLoader:
             key = prefixed_key(name)
             if secret and key is None and third_party.warning_for(name) is None and not re.fullmatch(_NAME, name):
                 # This line probably continues a secret, and the error for an unknown name would reveal part of it.
-                expected = f"a backslash at the end of each line but the last: {file_name} line {line} is no setting"
+                expected = f"a backslash at the end of each line but the last: {file_name} line {line} is not a setting"
                 raise ConfigError(secret, None, expected)
             self.add(name, text, Origin(PROPERTIES, f"{file_name} line {line}"))
             secret = name if key is not None and key.is_sensitive else ""

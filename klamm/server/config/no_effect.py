@@ -108,7 +108,7 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
             if effect is None or effect.state != EFFECTIVE or effect.is_live:
                 continue
             if security_key(name):
-                log.warning("settings of %s: %s does not apply to listeners that are open", where, name)
+                log.warning("settings of %s: %s does not apply to listeners that are already open", where, name)
             else:
                 log.warning(
                     "settings of %s: %s has no effect here: set it in the configuration of the node, and restart it",

@@ -89,7 +89,7 @@ def _classes(listener: ListenerSettings) -> Iterator[tuple[str, tuple[str, ...],
     yield listener.name("principal.builder.class"), principals, "clients would have other names"
     if listener.protocol.endswith("SSL"):
         engines = (f"{_PACKAGE}.ssl.DefaultSslEngineFactory",)
-        yield listener.name("ssl.engine.factory.class"), engines, "TLS would not have its settings"
+        yield listener.name("ssl.engine.factory.class"), engines, "the factory's TLS settings would be ignored"
         yield listener.name("ssl.trustmanager.algorithm"), _TRUST_MANAGERS, "other certificates would be trusted"
     if not listener.protocol.startswith("SASL_"):
         return

@@ -82,4 +82,4 @@ def _host(address: bytes) -> str:
     try:
         return str(ipaddress.ip_address(address))
     except ValueError:
-        raise KafkaError(errors.INVALID_REQUEST, f"an address of {len(address)} bytes") from None
+        raise KafkaError(errors.INVALID_REQUEST, f"the client address has {len(address)} bytes, not 4 or 16") from None

@@ -121,7 +121,7 @@ class ConnectionQuotas:
             try:
                 addresses = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError) as error:
-                log.warning("max.connections.per.ip.overrides: %s is not known: %s", name, error)
+                log.warning("max.connections.per.ip.overrides: cannot resolve %s: %s", name, error)
             else:
                 self._overrides[canonical(str(addresses[0][4][0]))] = count
 
@@ -228,7 +228,7 @@ class ConnectionQuotas:
             now_ms = self._clock.monotonic_ms()
             if listener.timer is None and now_ms - listener.warned_ms >= _WARN_AGAIN_MS:
                 listener.warned_ms = now_ms
-                log.warning("listener %s accepts no more connections for now: max.connections reached", name)
+                log.warning("listener %s has paused accepting connections: max.connections reached", name)
             listener.acceptor.pause()
         else:
             listener.acceptor.resume()

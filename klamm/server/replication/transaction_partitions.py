@@ -179,7 +179,7 @@ def _resolved(code: int) -> Reply[int]:
 def _code_of_all(result: Message | Exception) -> int:
     """Return the error code that applies to the whole response, or NONE."""
     if isinstance(result, KafkaError):
-        log.warning("cannot ask a transaction coordinator for partitions: %s", result)
+        log.warning("AddPartitionsToTxn to a transaction coordinator failed: %s", result)
         return errors.NETWORK_EXCEPTION
     if isinstance(result, Exception):
         raise result

@@ -136,7 +136,7 @@ class Authorization:
             return result
         response: Any = yield from completed(result)
         if response is None:
-            raise ProtocolError("a request without a response was refused")
+            raise ProtocolError("authorization failed for a request that has no response (acks=0)")
         if getattr(response, "error_code", errors.NONE):
             return response  # type: ignore[no-any-return]
         for check, outer_index in self._lists:

@@ -183,11 +183,11 @@ class HttpAccess:
 
         def refusal() -> str | None:
             if credential is not None and passwords is not None and passwords.stored(name) != credential:
-                return f"{request.principal} was deleted or has another password"
+                return f"{request.principal} was deleted or has a new password"
             return self._missing_permission(service, request)
 
         def begin(body: StreamedBody) -> None:
-            expire = partial(body.fail, "connections.max.reauth.ms is over: send the request again")
+            expire = partial(body.fail, "the session has expired (connections.max.reauth.ms): send the request again")
             timer = self._broker.clock.call_later(self._session_ms, expire) if self._session_ms else None
 
             def forget() -> None:

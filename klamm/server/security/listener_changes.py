@@ -93,10 +93,10 @@ def _check_stores(old: Stores, new: Stores, is_between_brokers: bool) -> None:
     name = settings.name(_KEY_STORE if settings.text(_KEY_STORE) else "ssl.keystore.certificate.chain")
     subject = subject_text(before.subject)
     if subject.lower() != subject_text(after.subject).lower() and not settings.get("ssl.allow.dn.changes"):
-        raise ConfigError(name, None, f"a certificate for {subject}, or ssl.allow.dn.changes=true at the start")
+        raise ConfigError(name, None, f"a certificate for {subject}, or ssl.allow.dn.changes=true at startup")
     missing = sorted(str(each.value) for each in _alternative_names(before) - _alternative_names(after))
     if missing and not settings.get("ssl.allow.san.changes"):
-        expected = f"a certificate with the names {', '.join(missing)}, or ssl.allow.san.changes=true at the start"
+        expected = f"a certificate with the names {', '.join(missing)}, or ssl.allow.san.changes=true at startup"
         raise ConfigError(name, None, expected)
     if old.trusted is None and new.trusted is not None:
         raise ConfigError(settings.name(_TRUST_STORE), None, "no trust store, as the listener was opened without one")

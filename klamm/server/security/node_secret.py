@@ -29,7 +29,7 @@ def secret_from(environ: Mapping[str, str]) -> str:
     """Return the node secret from the environment, or "" if it is not set. Raises ConfigError."""
     secret = environ.get(VARIABLE, "").strip()
     if secret and not is_secret(secret):
-        raise ConfigError(VARIABLE, None, "at least 16 letters, digits or signs of +/=._-")
+        raise ConfigError(VARIABLE, None, "at least 16 characters, each a letter, a digit or one of +/=._-")
     return secret
 
 

@@ -116,7 +116,7 @@ class SaslServer:
                 if client.expires_ms is None:
                     return self._serve(connection, frame)
                 if self._clock.monotonic_ms() > client.expires_ms:
-                    raise ProtocolError("the client has not authenticated again in time")
+                    raise ProtocolError("the client has not re-authenticated in time")
                 response = self._serve(connection, frame)
                 connection.shortcut = None  # the native path would not check for session expiry
                 return response

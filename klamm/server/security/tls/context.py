@@ -156,7 +156,7 @@ class CurrentTls:
             self._context, self._stores = self._new(stores), stores
             log.info("the certificates have changed")
         except ConfigError as error:
-            log.error("cannot use the changed certificates, the old ones stay: %s", error)
+            log.error("cannot use the changed certificates, keeping the old ones: %s", error)
 
 
 def store_values(settings: StoreSettings) -> list[object]:

@@ -30,7 +30,7 @@ class _Reader:
     def take(self, size: int) -> bytes:
         end = self.position + size
         if size < 0 or end > len(self._data):
-            raise ValueError("the key store is cut off")
+            raise ValueError("the key store is truncated")
         taken, self.position = self._data[self.position : end], end
         return taken
 
@@ -49,7 +49,7 @@ def read_jks(data: bytes, password: str | None) -> list[JksEntry]:
     """Parse a key store. Its integrity is checked unless `password` is None. Raises ValueError."""
     reader = _Reader(data)
     if reader.take(4) not in _MAGICS or reader.number() not in (1, 2):
-        raise ValueError("the file is no Java key store")
+        raise ValueError("the file is not a Java key store")
     entries = []
     for _ in range(reader.number()):
         kind, alias = reader.number(), reader.text()

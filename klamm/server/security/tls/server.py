@@ -30,7 +30,7 @@ class CertificateServer:
         if certificate:
             principal = principal_of(certificate, self._rules)
             if principal is None:
-                log.info("connection from %s refused: no rule for its certificate", connection.client_host)
+                log.info("connection from %s refused: no mapping rule matches its certificate", connection.client_host)
                 return False
             connection.authenticated(principal)
         return self._server.connected(connection)
