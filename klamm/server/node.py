@@ -423,7 +423,7 @@ class Node:
         log.info("stopped node %d", self.node_id)
 
     async def halt(self) -> None:
-        """Stop immediately without writing anything, as Kafka does on a fatal error.
+        """Stop immediately without writing anything, as Kafka does when it loses its metadata.
 
         The next startup recovers the logs.
         """
