@@ -83,20 +83,20 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     with collector_paused():
         from klamm.testing.cluster_thread import ClusterThread
 
-        background = ClusterThread(spec, as_processes=False)
-    running.callback(background.stop)
-    ready = {**background.ready(), "control": background.open_private_port()}
+        host = ClusterThread(spec, as_processes=False)
+    running.callback(host.stop)
+    ready = {**host.ready(), "control": host.open_private_port()}
     logging.getLogger("klamm").addHandler(logging.NullHandler())
     gc.freeze()
-    return ready | _for_clients(background, ready["bootstrap_servers"])
+    return ready | _for_clients(host, ready["bootstrap_servers"])
 
 
-def _for_clients(background: ClusterThread, servers: str) -> dict[str, dict[str, str]]:
-    if background.preset is None:
+def _for_clients(host: ClusterThread, servers: str) -> dict[str, dict[str, str]]:
+    if host.preset is None:
         return {name: {"bootstrap.servers": servers} for name in ("client_config", "client_properties")}
     from klamm.presets.snippets import java_settings, librdkafka
 
     return {
-        "client_config": librdkafka(background.preset, servers),
-        "client_properties": java_settings(background.preset, servers),
+        "client_config": librdkafka(host.preset, servers),
+        "client_properties": java_settings(host.preset, servers),
     }

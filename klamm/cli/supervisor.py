@@ -22,7 +22,7 @@ from klamm.cli.rolling_restart import Health, RollingRestart, check_health
 from klamm.launch.child import NodeProcess
 from klamm.launch.directories import STATE_FILE
 from klamm.launch.plan import ClusterPlan
-from klamm.launch.runner import NodeEnded, Runner
+from klamm.launch.runner import NodeExited, Runner
 from klamm.runtime.tasks import spawn
 from klamm.server.config.addresses import parse_address
 from klamm.server.security.node_secret import node_login, secret_from
@@ -72,7 +72,7 @@ class Supervisor:
                 watching = spawn(self._keep_all_running(), "supervise the nodes")
                 watching.add_done_callback(lambda _: self._on_all_ended())
                 await self._stopping.wait()
-        except NodeEnded as error:
+        except NodeExited as error:
             self._report_failure(str(error))
         finally:
             self._stopping.set()
@@ -147,7 +147,7 @@ class Supervisor:
             elif not await self._await_restart(node, min(RESTART_DELAY_S * 2.0**short_runs, RESTART_DELAY_MAX_S)):
                 break
             started = time.monotonic()
-            with contextlib.suppress(NodeEnded):
+            with contextlib.suppress(NodeExited):
                 await self.runner.start_node(node)
                 self._log(f"{node.name} is ready again")
                 self._notify()

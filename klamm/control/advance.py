@@ -14,13 +14,13 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control import sessions
+from klamm.control import group_timers
 from klamm.control.arguments import Milliseconds
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.member_tracker import MemberKey
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
-from klamm.control.replicas import PartitionKey, Position, await_followers, positions
+from klamm.control.replicas import LeaderPosition, PartitionKey, await_followers, positions
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark
@@ -41,32 +41,32 @@ _Transaction = tuple[str, int]
 """A transactional id, and the start time of its transaction."""
 
 
-class Aged:
+class ClusterAges:
     """Holds the table of all advances of a cluster."""
 
     ages = LogAges()
 
 
-async def advance(order: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
-    await order.require_all_brokers(includes_stopped=True)
-    await order.retry(partial(_check_leaders, order))
-    await _next_millisecond(order)  # lets brokers notice connections that clients have just closed
-    await order.retry(lambda: order.run_on_brokers(sessions.check_known, by))
-    begun_ms, members, logs = order.cluster.clock.time_ms(), await _members(order), await positions(order)
+async def advance(call: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
+    await call.require_all_brokers(includes_stopped=True)
+    await call.retry(partial(_check_leaders, call))
+    await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
+    await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))
+    begun_ms, members, logs = call.cluster.clock.time_ms(), await _members(call), await positions(call)
     aborted: set[_Transaction] = set()
     added_ms = 0
     try:
-        await _add(order, 0, aborted)  # a cleaner pass that is due now starts the tombstones' retention
-        await order.run_on_brokers(_age_locks, by)
+        await _add(call, 0, aborted)  # a cleaner pass that is due now starts the tombstones' retention
+        await call.run_on_brokers(_age_locks, by)
         while added_ms < by:
-            next_ms = min(await order.retry(lambda: order.run_on_brokers(_next_deadline_ms, begun_ms)))
+            next_ms = min(await call.retry(lambda: call.run_on_brokers(_next_deadline_ms, begun_ms)))
             step_ms = math.ceil(min(by - added_ms, max(next_ms + 1, _STEP_MIN_MS, added_ms * _STEP_MIN_SHARE)))
             added_ms += step_ms
-            await _add(order, step_ms, aborted)
-        logs_after, members_after = await positions(order), await _members(order)
-        await await_followers(order, logs_after)
+            await _add(call, step_ms, aborted)
+        logs_after, members_after = await positions(call), await _members(call)
+        await await_followers(call, logs_after)
     except TimeoutError:
-        order.waits_for(f"{order.missing and order.missing.reason}; it has added {added_ms} of {by} ms")
+        call.waits_for(f"{call.missing and call.missing.reason}; it has added {added_ms} of {by} ms")
         raise
     return {
         "expired_members": sum(not is_alive and key not in members_after for key, is_alive in members.items()),
@@ -80,15 +80,15 @@ async def advance(order: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
     }
 
 
-async def _forget_ages(order: ControlCall) -> None:
-    remember_ages(order, LogAges())
-    await order.retry(lambda: order.run_on_brokers(_age, LogAges(), 0))
+async def _forget_ages(call: ControlCall) -> None:
+    remember_ages(call, LogAges())
+    await call.retry(lambda: call.run_on_brokers(_age, LogAges(), 0))
 
 
-def remember_ages(order: ControlCall, ages: LogAges) -> None:
+def remember_ages(call: ControlCall, ages: LogAges) -> None:
     """Store `ages` as the cluster's table of advances, for brokers that start later and for the next reset."""
-    cluster = order.cluster
-    cluster.singleton(Aged).ages = ages
+    cluster = call.cluster
+    cluster.singleton(ClusterAges).ages = ages
     if ages.advances.times_ms:
         cluster.repeated["ages"], cluster.on_reset["ages"] = (_resume, (ages,)), _forget_ages
     else:
@@ -96,52 +96,52 @@ def remember_ages(order: ControlCall, ages: LogAges) -> None:
         cluster.on_reset.pop("ages", None)
 
 
-async def _check_leaders(order: ControlCall) -> None:
+async def _check_leaders(call: ControlCall) -> None:
     """Raise NotYet until other brokers have taken over the partitions and coordinators of the brokers that are down."""
-    await order.wait_for_metadata()
-    voters = [node for node in order.cluster.nodes.values() if "controller" in node.serving.roles]
+    await call.wait_for_metadata()
+    voters = [node for node in call.cluster.nodes.values() if "controller" in node.serving.roles]
     has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
-    down = [node_id for node_id, node in order.cluster.nodes.items() if has_quorum and not node.is_ready]
-    await order.run_on_brokers(_check_taken_over, down)
+    down = [node_id for node_id, node in call.cluster.nodes.items() if has_quorum and not node.is_ready]
+    await call.run_on_brokers(_check_taken_over, down)
 
 
-async def _next_millisecond(order: ControlCall) -> int:
+async def _next_millisecond(call: ControlCall) -> int:
     """Wait for the wall clock to tick, and return the time before the tick. All later events have later timestamps."""
-    clock = order.cluster.clock
+    clock = call.cluster.clock
     time_ms = clock.time_ms()
 
     async def check() -> None:
         if clock.time_ms() == time_ms:
             raise NotYet("the clock stands still")
 
-    await order.retry(check)
+    await call.retry(check)
     return time_ms
 
 
-async def _members(order: ControlCall) -> dict[MemberKey, bool]:
-    by_broker = await order.retry(lambda: order.run_on_brokers(sessions.members))
+async def _members(call: ControlCall) -> dict[MemberKey, bool]:
+    by_broker = await call.retry(lambda: call.run_on_brokers(group_timers.members))
     return {key: is_alive for of_broker in by_broker for key, is_alive in of_broker.items()}
 
 
-async def _add(order: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
+async def _add(call: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
     """Advance by one step and wait for its effects. Add the transactions that timed out to `aborted`."""
-    ages = order.cluster.singleton(Aged).ages
+    ages = call.cluster.singleton(ClusterAges).ages
     if step_ms:
-        await order.retry(lambda: order.run_on_brokers(sessions.check_known, step_ms))  # a coordinator may have moved
-        epochs, leaders = await order.retry(lambda: order.run_on_any_broker(_leader_epochs)), await positions(order)
-        advances = ages.advances.with_another(await _next_millisecond(order), step_ms)
+        await call.retry(lambda: call.run_on_brokers(group_timers.check_known, step_ms))  # a coordinator may have moved
+        epochs, leaders = await call.retry(lambda: call.run_on_any_broker(_leader_epochs)), await positions(call)
+        advances = ages.advances.with_another(await _next_millisecond(call), step_ms)
         ages = LogAges(advances, _marks(ages, epochs, leaders, step_ms))
-        remember_ages(order, ages)
-    for timed_out in await order.retry(lambda: order.run_on_brokers(_age, ages, step_ms)):
+        remember_ages(call, ages)
+    for timed_out in await call.retry(lambda: call.run_on_brokers(_age, ages, step_ms)):
         aborted.update(timed_out)
-    await order.retry(lambda: order.run_on_brokers(_expire, {name for name, _ in aborted}))
-    await await_followers(order, await positions(order))  # only records below the high watermark are removed
-    await order.retry(lambda: order.run_on_brokers(_clean_logs))
-    await order.retry(lambda: order.run_on_brokers(_check_compacted))
+    await call.retry(lambda: call.run_on_brokers(_expire, {name for name, _ in aborted}))
+    await await_followers(call, await positions(call))  # only records below the high watermark are removed
+    await call.retry(lambda: call.run_on_brokers(_clean_logs))
+    await call.retry(lambda: call.run_on_brokers(_check_compacted))
 
 
 def _marks(
-    ages: LogAges, epochs: Mapping[PartitionKey, int], leaders: Mapping[PartitionKey, Position], step_ms: int
+    ages: LogAges, epochs: Mapping[PartitionKey, int], leaders: Mapping[PartitionKey, LeaderPosition], step_ms: int
 ) -> dict[tuple[bytes | None, int], tuple[Mark, ...]]:
     """Return the age marks of all partitions, extended by a mark at each log's current end.
 
@@ -167,26 +167,26 @@ def cleaner_of(broker: Broker) -> LogCleaner:
     return cleaner
 
 
-def _check_taken_over(inside: NodeContext, down: Collection[int]) -> Work[None]:
-    for node_id in inside.broker.metadata.image.cluster.unfenced:
+def _check_taken_over(context: NodeContext, down: Collection[int]) -> Work[None]:
+    for node_id in context.broker.metadata.image.cluster.unfenced:
         if node_id in down:
             raise NotYet(f"the controller has not noticed that broker {node_id} is down")
-    yield from check_loaded(inside)
+    yield from check_loaded(context)
 
 
-def _leader_epochs(inside: NodeContext) -> Work[dict[PartitionKey, int]]:
+def _leader_epochs(context: NodeContext) -> Work[dict[PartitionKey, int]]:
     yield
-    topics = inside.broker.metadata.image.topics.by_id.values()
+    topics = context.broker.metadata.image.topics.by_id.values()
     return {(each.topic_id, index): row.leader_epoch for each in topics for index, row in each.partitions.items()}
 
 
-def _next_deadline_ms(inside: NodeContext, begun_ms: int) -> Work[float]:
+def _next_deadline_ms(context: NodeContext, begun_ms: int) -> Work[float]:
     """Return the time until the next event that starts another deadline, such as a session or transaction timeout.
 
     Transactions that began after `begun_ms` are ignored.
     """
-    broker = inside.broker
-    first_ms = yield from sessions.next_deadline_ms(inside)
+    broker = context.broker
+    first_ms = yield from group_timers.next_deadline_ms(context)
     for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
         names = [name for name in shard.open_ids if shard.transactions[name].start_ms <= begun_ms]
         first_ms = min((first_ms, *(left_ms for name in names if (left_ms := shard.left_ms(name)) >= 0)))
@@ -200,19 +200,19 @@ def _next_deadline_ms(inside: NodeContext, begun_ms: int) -> Work[float]:
     return first_ms
 
 
-def _age_locks(inside: NodeContext, by_ms: int) -> Work[None]:
+def _age_locks(context: NodeContext, by_ms: int) -> Work[None]:
     """Age the share locks by the whole duration at once.
 
     With several steps, a member would acquire the released records immediately and lose them again in the next step.
     """
-    for partition in inside.broker.shares.partitions if inside.broker.has_shares else ():
+    for partition in context.broker.shares.partitions if context.broker.has_shares else ():
         partition.age_locks(by_ms)
         yield
 
 
-def _age(inside: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
+def _age(context: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
     """Install the table of advances, and return the transactions that have timed out as a result. Safe to repeat."""
-    broker = inside.broker
+    broker = context.broker
     clock = broker.runtime.kafka_clock
     is_new, clock.advances = clock.advances != ages.advances, ages.advances
     shards = broker.transactions.runtime.shards if broker.has_transactions else ()
@@ -220,15 +220,15 @@ def _age(inside: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transac
     if is_new:
         yield from broker.log_dirs.set_ages(ages)
     if is_new and step_ms:
-        yield from sessions.age(inside, step_ms)
+        yield from group_timers.age(context, step_ms)
     return timed_out
 
 
-def _resume(inside: NodeContext, ages: LogAges) -> Work[None]:
+def _resume(context: NodeContext, ages: LogAges) -> Work[None]:
     """Install the table of advances in a restarted broker. As in Kafka, the restart has reset sessions and locks."""
-    yield from _age(inside, ages, 0)
-    yield from _clean_up(inside.broker)
-    yield from _clean_logs(inside)
+    yield from _age(context, ages, 0)
+    yield from _clean_up(context.broker)
+    yield from _clean_logs(context)
 
 
 def _clean_up(broker: Broker) -> Work[None]:
@@ -238,10 +238,10 @@ def _clean_up(broker: Broker) -> Work[None]:
         yield broker.transactions.check_timeouts_now()
 
 
-def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
+def _expire(context: NodeContext, aborted: Collection[str]) -> Work[None]:
     """Remove the coordinators' expired state. Raises NotYet or KafkaError until the removal is committed."""
-    broker = inside.broker
-    sessions.check_fired(inside)
+    broker = context.broker
+    group_timers.check_fired(context)
     yield from _clean_up(broker)
     for runtime in coordinators(broker):
         for active in runtime.active:
@@ -263,9 +263,9 @@ def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
                     raise NotYet(f"the transaction of {name} has timed out, but lacks its markers")
 
 
-def _clean_logs(inside: NodeContext) -> Work[None]:
+def _clean_logs(context: NodeContext) -> Work[None]:
     """Apply retention, remove expired producers, and wake the cleaner."""
-    broker, log_dirs = inside.broker, inside.broker.log_dirs
+    broker, log_dirs = context.broker, context.broker.log_dirs
     yield log_dirs.rounds_done()  # a new retention check cannot begin while one is running
     log_dirs.check_retention(broker.kafka_clock.time_ms())
     expire_producers(broker)
@@ -276,7 +276,7 @@ def _clean_logs(inside: NodeContext) -> Work[None]:
     cleaner_of(broker).wake()
 
 
-def _check_compacted(inside: NodeContext) -> Work[None]:
+def _check_compacted(context: NodeContext) -> Work[None]:
     yield
-    if not cleaner_of(inside.broker).has_caught_up:
-        raise NotYet(f"broker {inside.broker.node_id} is compacting logs")
+    if not cleaner_of(context.broker).has_caught_up:
+        raise NotYet(f"broker {context.broker.node_id} is compacting logs")

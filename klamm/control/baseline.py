@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.kproto.schema import Message
 
-Kept = Literal["users", "acls", "quotas", "settings"]
+KeptKind = Literal["users", "acls", "quotas", "settings"]
 """The kinds of metadata that a reset can keep. "users" includes delegation tokens, and "settings" feature levels."""
 
-Keep = Collection[Literal[Kept, "all"]]
+Keep = Collection[Literal[KeptKind, "all"]]
 """The type of `reset`'s argument `keep`."""
 
-_PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
+_PARTS: Final[Mapping[KeptKind, tuple[str, ...]]] = {
     "users": ("scram_credentials", "delegation_tokens"),
     "acls": ("acls",),
     "quotas": ("client_quotas",),
@@ -35,7 +35,7 @@ _PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
 _RECORDS_PER_BATCH = 1000
 
 
-def kept_kinds(keep: Keep) -> list[Kept]:
+def kept_kinds(keep: Keep) -> list[KeptKind]:
     return [kind for kind in _PARTS if kind in keep or "all" in keep]
 
 
@@ -45,40 +45,40 @@ class Baseline:
     image = EMPTY
 
 
-async def remember_metadata(order: ControlCall) -> None:
-    order.cluster.singleton(Baseline).image = max(
-        await order.run_on_brokers(_without_topics), key=lambda image: image.offset
+async def remember_metadata(call: ControlCall) -> None:
+    call.cluster.singleton(Baseline).image = max(
+        await call.run_on_brokers(_without_topics), key=lambda image: image.offset
     )
 
 
-def _without_topics(inside: NodeContext) -> Work[MetadataImage]:
+def _without_topics(context: NodeContext) -> Work[MetadataImage]:
     yield
-    image = inside.broker.metadata.image
+    image = context.broker.metadata.image
     configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
     return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
 
 
-async def restore_metadata(order: ControlCall, baseline: Baseline, keep: Collection[Kept]) -> None:
+async def restore_metadata(call: ControlCall, baseline: Baseline, keep: Collection[KeptKind]) -> None:
     async def attempt() -> None:
-        if not any([await order.run_on(node, _restore, baseline.image, keep) for node in order.running]):
+        if not any([await call.run_on(node, _restore, baseline.image, keep) for node in call.running]):
             raise NotYet("the cluster has no active controller: most of the controllers must be running")
 
     if "settings" not in keep:
-        await order.retry(lambda: order.run_on_any_broker(restore_features, baseline.image.features))
-    await order.retry(attempt)
+        await call.retry(lambda: call.run_on_any_broker(restore_features, baseline.image.features))
+    await call.retry(attempt)
 
 
 @per_engine
-def _feature_levels(inside: NodeContext) -> Work[Mapping[str, int]]:
+def _feature_levels(context: NodeContext) -> Work[Mapping[str, int]]:
     yield from ()
-    return inside.broker.metadata.image.features
+    return context.broker.metadata.image.features
 
 
-def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[None]:
+def restore_features(context: NodeContext, levels: Mapping[str, int]) -> Work[None]:
     """Set the feature levels back to `levels`, except metadata.version and kraft.version, which cannot be lowered."""
     from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
 
-    current = yield from _feature_levels(inside)
+    current = yield from _feature_levels(context)
     changed = {name for name in {*current, *levels} if current.get(name) != levels.get(name)} - {
         METADATA_VERSION,
         KRAFT_VERSION,
@@ -97,17 +97,17 @@ def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[Non
             for name in sorted(changed)
         ]
         request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS, feature_updates=rows)
-        check(*(yield from inside.run(send_to_controller(request, lambda response: [response]))))
+        check(*(yield from context.run(send_to_controller(request, lambda response: [response]))))
 
 
-def _restore(inside: NodeContext, wanted: MetadataImage, keep: Collection[Kept]) -> Work[bool]:
+def _restore(context: NodeContext, wanted: MetadataImage, keep: Collection[KeptKind]) -> Work[bool]:
     """If this node is the active controller, write the records that restore `wanted`, and return True.
 
     Admin requests could not do this, because recreating a SCRAM user needs the password.
     """
     from klamm.log.state_machine import Decision
 
-    metadata = inside.broker.metadata
+    metadata = context.broker.metadata
     if not metadata.is_active:
         return False
     wanted = wanted._replace(**{name: getattr(metadata.image, name) for kind in keep for name in _PARTS[kind]})

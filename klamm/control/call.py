@@ -25,11 +25,11 @@ InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], Work[R]]"
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
-_PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
+_ALSO_RETRIED: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
 """Errors that are retried in addition to Kafka's retriable ones."""
 
 
-class Identity(Protocol):
+class NodeIdentity(Protocol):
     @property
     def node_id(self) -> int: ...
 
@@ -40,11 +40,11 @@ class Identity(Protocol):
     def cluster_id(self) -> str: ...
 
 
-class Node(Protocol):
+class ControlledNode(Protocol):
     """A node as controls see it. `klamm.launch` runs it in this process or in a child process."""
 
     @property
-    def serving(self) -> Identity: ...
+    def serving(self) -> NodeIdentity: ...
 
     @property
     def is_ready(self) -> bool: ...
@@ -73,7 +73,7 @@ class ControlledCluster:
     slowness = 1
     """The factor applied to the default timeout of controls."""
 
-    def __init__(self, nodes: Iterable[Node], clock: Clock) -> None:
+    def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock
         self.nodes = {node.serving.node_id: node for node in nodes}
         self.exclusive = asyncio.Lock()
@@ -90,26 +90,26 @@ class ControlledCluster:
         """Whether a restarted broker holds client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
-        self._kept: dict[Callable[[], Any], Any] = {}
+        self._singletons: dict[Callable[[], Any], Any] = {}
 
     @property
     def cluster_id(self) -> str:
         return next(iter(self.nodes.values())).serving.cluster_id
 
     @property
-    def brokers(self) -> list[Node]:
+    def brokers(self) -> list[ControlledNode]:
         """All broker nodes, including those that are not running."""
         return [node for node in self.nodes.values() if "broker" in node.serving.roles]
 
     @property
-    def running_brokers(self) -> list[Node]:
+    def running_brokers(self) -> list[ControlledNode]:
         return [node for node in self.brokers if node.is_ready]
 
     def singleton(self, kind: Callable[[], R]) -> R:
         """Return the cluster's instance of `kind`, creating it on first use."""
-        if kind not in self._kept:
-            self._kept[kind] = kind()
-        kept: R = self._kept[kind]
+        if kind not in self._singletons:
+            self._singletons[kind] = kind()
+        kept: R = self._singletons[kind]
         return kept
 
     def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
@@ -119,7 +119,7 @@ class ControlledCluster:
         """
         return function
 
-    def order(self, timeout_s: float) -> ControlCall:
+    def new_call(self, timeout_s: float) -> ControlCall:
         return ControlCall(self, timeout_s)
 
     async def begin(self) -> None:
@@ -129,16 +129,16 @@ class ControlledCluster:
         from klamm.control.member_tracker import watch_members
         from klamm.control.report import begin_report
 
-        order = self.order(0)
+        call = self.new_call(0)
         await self.repeat("members", watch_members)
-        await watch_consumers(order)
-        await begin_report(order)
-        await remember_metadata(order)
+        await watch_consumers(call)
+        await begin_report(call)
+        await remember_metadata(call)
 
     async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
         """Run a function inside each running broker, and return the results. Brokers that are down are skipped."""
 
-        async def results(node: Node) -> list[Any]:
+        async def results(node: ControlledNode) -> list[Any]:
             with contextlib.suppress(KafkaError):
                 return [await node.call(function, arguments)]
             return []
@@ -153,12 +153,12 @@ class ControlledCluster:
         self.repeated[key] = function, arguments
         await self.run_on_running_brokers(function, *arguments)
 
-    async def end_node(self, node: Node, *, is_clean: bool) -> None:
+    async def end_node(self, node: ControlledNode, *, is_clean: bool) -> None:
         """Stop or kill a node, and record that this is intended, so that its supervisor does not report a crash."""
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
         await (node.stop() if is_clean else node.kill())
 
-    async def start_node(self, node: Node) -> None:
+    async def start_node(self, node: ControlledNode) -> None:
         """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate."""
         await node.start()
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
@@ -166,7 +166,7 @@ class ControlledCluster:
         if node in self.brokers:  # shielded, or a cancellation would leave its clients held
             await asyncio.shield(self._prepare_restarted(node))
 
-    async def _prepare_restarted(self, node: Node) -> None:
+    async def _prepare_restarted(self, node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):  # the node has stopped again
             for key in list(self.repeated):
                 if key in self.repeated:  # a control can replace or remove it during the previous call
@@ -188,24 +188,24 @@ class ControlCall:
         self.missing: NotYet | None = None
 
     @property
-    def running(self) -> list[Node]:
+    def running(self) -> list[ControlledNode]:
         return [node for node in self.cluster.nodes.values() if node.is_ready]
 
     @property
-    def brokers(self) -> list[Node]:
+    def brokers(self) -> list[ControlledNode]:
         """The running brokers. Raises ControlError if there are none."""
         if not (brokers := self.cluster.running_brokers):
             raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
         return brokers
 
-    def node(self, node_id: int) -> Node:
+    def node(self, node_id: int) -> ControlledNode:
         """Return the node with that id. Raises ControlError if the cluster has none."""
         if node_id not in self.cluster.nodes:
             known = ", ".join(map(str, self.cluster.nodes))
             raise ControlError(NOT_FOUND, f"there is no node {node_id} under control; the nodes are {known}")
         return self.cluster.nodes[node_id]
 
-    async def run_on(self, node: Node, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    async def run_on(self, node: ControlledNode, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
         """Run a function inside `node`, and return its result or raise its exception. Pass arguments by position."""
         result: R = await node.call(function, arguments)
         return result
@@ -235,7 +235,7 @@ class ControlCall:
             except NotYet as missing:
                 self.missing = missing
             except KafkaError as error:
-                if not (errors.info(error.code).retriable or error.code in _PASSING):
+                if not (errors.info(error.code).retriable or error.code in _ALSO_RETRIED):
                     raise
                 self.missing = NotYet(str(error), self.missing and self.missing.saw)
             else:
@@ -293,27 +293,27 @@ class ControlCall:
                 raise ControlError(CONFLICT, message)
 
 
-def admit_clients(inside: NodeContext) -> Work[None]:
+def admit_clients(context: NodeContext) -> Work[None]:
     """Release the client requests that a broker has held since its startup."""
     from klamm.server.network.injected_fault import faults_of
 
-    faults_of(inside.broker).admit_clients("")
+    faults_of(context.broker).admit_clients("")
     yield
 
 
-def _metadata_offset(inside: NodeContext) -> Work[int]:
+def _metadata_offset(context: NodeContext) -> Work[int]:
     yield
-    return inside.broker.metadata.current_offset
+    return context.broker.metadata.current_offset
 
 
-def _applied(inside: NodeContext, offset: int) -> Work[None]:
-    if inside.broker.metadata.current_offset < offset:
-        raise NotYet(f"broker {inside.broker.node_id} lacks the latest metadata")
-    yield inside.broker.replicas.applied()
+def _applied(context: NodeContext, offset: int) -> Work[None]:
+    if context.broker.metadata.current_offset < offset:
+        raise NotYet(f"broker {context.broker.node_id} lacks the latest metadata")
+    yield context.broker.replicas.applied()
 
 
-def _registered_brokers(inside: NodeContext) -> Work[dict[int, bool]]:
+def _registered_brokers(context: NodeContext) -> Work[dict[int, bool]]:
     """Return whether each registered broker is running, by its id."""
     yield
-    cluster = inside.broker.metadata.image.cluster
+    cluster = context.broker.metadata.image.cluster
     return {node_id: node_id in cluster.unfenced for node_id in cluster.brokers}

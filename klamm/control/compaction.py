@@ -22,27 +22,27 @@ if TYPE_CHECKING:
 _READ_BYTES: Final = 65536
 
 
-async def compact(order: ControlCall, *, topic: str) -> dict[str, Any]:
-    await order.require_all_brokers(includes_stopped=True)
-    await order.wait_for_metadata()
-    count = max(await order.run_on_brokers(_check_topic, topic))
+async def compact(call: ControlCall, *, topic: str) -> dict[str, Any]:
+    await call.require_all_brokers(includes_stopped=True)
+    await call.wait_for_metadata()
+    count = max(await call.run_on_brokers(_check_topic, topic))
 
     async def committed_ends() -> dict[int, int]:
-        leaders = await positions(order, topic)
+        leaders = await positions(call, topic)
         if missing := set(range(count)) - {index for _, index in leaders}:
             raise NotYet(f"{topic}-{min(missing)} has no leader")
-        await await_followers(order, leaders)
+        await await_followers(call, leaders)
         return {index: leader.high_watermark for (_, index), leader in leaders.items()}
 
     async def led_counts() -> dict[int, int]:
-        by_broker = await order.retry(lambda: order.run_on_brokers(_count, topic, ends))
+        by_broker = await call.retry(lambda: call.run_on_brokers(_count, topic, ends))
         return {index: number for of_broker in by_broker for index, number in of_broker.items()}
 
-    ends = await order.retry(committed_ends)
+    ends = await call.retry(committed_ends)
     before = await led_counts()
-    await order.retry(lambda: order.run_on_brokers(_roll, topic))
-    await order.retry(lambda: order.run_on_brokers(_order_passes, topic))
-    await order.retry(lambda: order.run_on_brokers(_check_done, topic))
+    await call.retry(lambda: call.run_on_brokers(_roll, topic))
+    await call.retry(lambda: call.run_on_brokers(_request_passes, topic))
+    await call.retry(lambda: call.run_on_brokers(_check_done, topic))
     after = await led_counts()
     return {"removed_records": sum(max(before[index] - after[index], 0) for index in before.keys() & after.keys())}
 
@@ -50,10 +50,10 @@ async def compact(order: ControlCall, *, topic: str) -> dict[str, Any]:
 # -- inside a broker --
 
 
-def _check_topic(inside: NodeContext, topic: str) -> Work[int]:
+def _check_topic(context: NodeContext, topic: str) -> Work[int]:
     """Check that the topic exists and can be compacted, and return its partition count."""
     yield
-    broker, image = inside.broker, inside.broker.metadata.image
+    broker, image = context.broker, context.broker.metadata.image
     if topic not in image.topics.by_name:
         raise ControlError(NOT_FOUND, f"topic {topic} does not exist")
     if not broker.settings.log_config(image, topic).is_compact:
@@ -64,15 +64,15 @@ def _check_topic(inside: NodeContext, topic: str) -> Work[int]:
     return len(image.topics.by_name[topic].partitions)
 
 
-def _logs(inside: NodeContext, topic: str) -> list[PartitionLog]:
-    return [log for (name, _), log in inside.broker.log_dirs.logs.items() if name == topic]
+def _logs(context: NodeContext, topic: str) -> list[PartitionLog]:
+    return [log for (name, _), log in context.broker.log_dirs.logs.items() if name == topic]
 
 
-def _count(inside: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
+def _count(context: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
     """Count the data records below the offsets `ends`, for each partition that this broker leads."""
     counts = {}
-    for log in _logs(inside, topic):
-        if inside.broker.replicas.leads(topic, log.partition) and log.partition in ends:
+    for log in _logs(context, topic):
+        if context.broker.replicas.leads(topic, log.partition) and log.partition in ends:
             offset = counts[log.partition] = 0
             while (offset := max(offset, log.log_start_offset)) < ends[log.partition] and (
                 data := log.read(offset, _READ_BYTES, max_offset=log.log_end_offset, copied=True).data
@@ -85,20 +85,20 @@ def _count(inside: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[dic
     return counts
 
 
-def _roll(inside: NodeContext, topic: str) -> Work[None]:
-    for log in _logs(inside, topic):
-        if log.active_segment.size and inside.broker.log_dirs.get(topic, log.partition) is log:
+def _roll(context: NodeContext, topic: str) -> Work[None]:
+    for log in _logs(context, topic):
+        if log.active_segment.size and context.broker.log_dirs.get(topic, log.partition) is log:
             log.roll()
             yield log.flush()
 
 
-def _order_passes(inside: NodeContext, topic: str) -> Work[None]:
+def _request_passes(context: NodeContext, topic: str) -> Work[None]:
     """Ask the cleaner to compact the topic's logs, once all records in their closed segments are committed.
 
     The cleaner skips a segment that has even one record above the high watermark.
     """
     yield
-    broker, logs = inside.broker, _logs(inside, topic)
+    broker, logs = context.broker, _logs(context, topic)
     for log in logs:
         if log.high_watermark < log.active_segment.base_offset:
             raise NotYet(f"broker {broker.node_id} has records of {topic}-{log.partition} that are not committed")
@@ -106,10 +106,10 @@ def _order_passes(inside: NodeContext, topic: str) -> Work[None]:
         cleaner_of(broker).order((topic, log.partition))
 
 
-def _check_done(inside: NodeContext, topic: str) -> Work[None]:
+def _check_done(context: NodeContext, topic: str) -> Work[None]:
     yield
-    broker, cleaner = inside.broker, cleaner_of(inside.broker)
-    for log in _logs(inside, topic):
+    broker, cleaner = context.broker, cleaner_of(context.broker)
+    for log in _logs(context, topic):
         key = topic, log.partition
         if key in cleaner.uncleanable:
             raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{key[1]}: see its log")

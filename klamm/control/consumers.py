@@ -93,38 +93,38 @@ class ConsumerObserver:
             self.notes.note(call.connection.id, call.context.api_key, call.request, response)
 
 
-async def watch_consumers(order: ControlCall) -> None:
+async def watch_consumers(call: ControlCall) -> None:
     """Start taking notes in all brokers. A reset clears the subscriptions."""
-    order.cluster.on_reset["subscriptions"] = _forget
-    await order.cluster.repeat("consumers", _observe_consumers)
+    call.cluster.on_reset["subscriptions"] = _forget
+    await call.cluster.repeat("consumers", _observe_consumers)
 
 
-async def _forget(order: ControlCall) -> None:
-    await order.run_on_brokers(_forget_subscriptions)
+async def _forget(call: ControlCall) -> None:
+    await call.run_on_brokers(_forget_subscriptions)
 
 
 @per_engine
-def _observe_consumers(inside: NodeContext) -> Work[None]:
-    inside.broker.observe(inside.singleton(ConsumerObserver), True)
+def _observe_consumers(context: NodeContext) -> Work[None]:
+    context.broker.observe(context.singleton(ConsumerObserver), True)
     yield
 
 
 @per_engine
-def consumer_notes(inside: NodeContext) -> ConsumerNotes:
-    return inside.singleton(ConsumerObserver).notes
+def consumer_notes(context: NodeContext) -> ConsumerNotes:
+    return context.singleton(ConsumerObserver).notes
 
 
-def _forget_subscriptions(inside: NodeContext) -> Work[None]:
-    consumer_notes(inside).topics.clear()
+def _forget_subscriptions(context: NodeContext) -> Work[None]:
+    consumer_notes(context).topics.clear()
     yield
 
 
-def former_topics(inside: NodeContext, group_id: str) -> Work[list[str]]:
+def former_topics(context: NodeContext, group_id: str) -> Work[list[str]]:
     """Return the names of the topics to which members of a group have subscribed at this broker."""
-    topics = list(consumer_notes(inside).topics.get(group_id, ()))
+    topics = list(consumer_notes(context).topics.get(group_id, ()))
     names = [each for each in topics if isinstance(each, str)]
     if topic_ids := [each for each in topics if not isinstance(each, str)]:
-        names += yield from inside.run(_topic_names(topic_ids))
+        names += yield from context.run(_topic_names(topic_ids))
     return names
 
 

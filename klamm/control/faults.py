@@ -1,8 +1,8 @@
 """The `fault` and `clear` controls, and the wait for a fault rule's hits.
 
-The `Ledger` in the controlling process owns the rules and their counters. Brokers in the same process share its `Rule`
-objects. A broker in a child process has copies, and sends each matching request to the ledger to be counted, through a
-long poll. So `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
+The `FaultLedger` in the controlling process owns the rules and their counters. Brokers in the same process share its
+`Rule` objects. A broker in a child process has copies, and sends each matching request to the ledger to be counted,
+through a long poll. So `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from klamm.control.call import ControlCall, ControlledCluster, Node
+from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.faults import rules
@@ -41,7 +41,7 @@ _Candidates = list[tuple[int, frozenset[Item] | None]]
 """`Candidate` objects with a rule id in place of the rule, for sending between processes."""
 
 
-async def fault(order: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]:
+async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]:
     """Add a fault rule. Without `times`, it applies once, unless it has `nth` or is a `count` rule."""
     try:
         rule = rules.checked_rule({"do": do, **keys})
@@ -49,40 +49,40 @@ async def fault(order: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any
         raise ControlError(BAD_ARGUMENT, str(error)) from None
     if "times" not in keys and rule.nth is None and rule.do != rules.COUNT:
         rule.times = 1
-    brokers = [node.serving.node_id for node in order.cluster.brokers]
+    brokers = [node.serving.node_id for node in call.cluster.brokers]
     if rule.nodes is not None and not any(node_id in rule.nodes for node_id in brokers):
         known = ", ".join(map(str, brokers))
         raise ControlError(NOT_FOUND, f"there is no broker {keys['node']} under control; the brokers are {known}")
-    if rule.nodes is None and any(node.is_ready for node in order.cluster.brokers):
-        await order.retry(order.require_all_brokers)
-    ledger = order.cluster.singleton(Ledger)
+    if rule.nodes is None and any(node.is_ready for node in call.cluster.brokers):
+        await call.retry(call.require_all_brokers)
+    ledger = call.cluster.singleton(FaultLedger)
     if len(ledger.active) >= _RULES_MAX:
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
     ledger.add(rule)
-    await ledger.install(order.cluster)
+    await ledger.install(call.cluster)
     return {"id": rule.id}
 
 
-async def clear(order: ControlCall, *, id: int | None = None) -> dict[str, Any]:
+async def clear(call: ControlCall, *, id: int | None = None) -> dict[str, Any]:
     """Remove one fault rule, or all. Clearing a rule twice is not an error."""
-    ledger = order.cluster.singleton(Ledger)
+    ledger = call.cluster.singleton(FaultLedger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
-    await ledger.remove(order.cluster, chosen)
-    return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.shown(rule) for rule in chosen]}
+    await ledger.remove(call.cluster, chosen)
+    return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
-async def wait_for_hits(order: ControlCall, fault_id: int, hits: int) -> dict[str, Any]:
+async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> dict[str, Any]:
     """Wait until a rule has been applied `hits` times.
 
     A hit counts once the fault has happened. For example, a request whose response is lost has been executed by then.
     """
-    ledger = order.cluster.singleton(Ledger)
+    ledger = call.cluster.singleton(FaultLedger)
     rule = ledger.rule(fault_id)
 
     async def attempt() -> dict[str, Any]:
         applied = rule.applied
-        underway = await ledger.look(order.cluster, [rule])
-        shown = ledger.shown(rule)
+        underway = await ledger.collect_misses(call.cluster, [rule])
+        shown = ledger.describe(rule)
         if applied - underway >= hits:
             return shown
         if rule.applied < hits and (rule.is_used_up or rule not in ledger.active):
@@ -90,13 +90,13 @@ async def wait_for_hits(order: ControlCall, fault_id: int, hits: int) -> dict[st
             raise ControlError(CONFLICT, f"{shown['text']}; it {state}, and cannot reach {hits}", shown)
         raise NotYet(shown["text"] + f", of which {underway} still lack a response" * bool(underway), shown)
 
-    return await order.retry(attempt)
+    return await call.retry(attempt)
 
 
 async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
     """Take over the fault rules given at startup, and count them cluster-wide from now on. Their ids start at 1."""
-    ledger = cluster.singleton(Ledger)
-    ledger.of_start = texts
+    ledger = cluster.singleton(FaultLedger)
+    ledger.startup_rules = texts
     for rule in rules.broker_rules(texts):
         ledger.add(rule)
     for counts in await cluster.run_on_running_brokers(_counts):  # clients can connect before all nodes are ready
@@ -105,15 +105,15 @@ async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
     await ledger.install(cluster)
 
 
-class Ledger:
+class FaultLedger:
     """The fault rules of a cluster, with their cluster-wide counts.
 
-    `active` has the current rules in matching order. `of_start` has the rule strings given at startup.
+    `active` has the current rules in matching order. `startup_rules` has the rule strings given at startup.
     """
 
     def __init__(self) -> None:
         self.active: list[Rule] = []
-        self.of_start: Sequence[str] = ()
+        self.startup_rules: Sequence[str] = ()
         self.known: dict[int, Rule] = {}
         """All rules by id, including removed ones."""
         self._earlier_hits = Counter[int]()
@@ -131,7 +131,7 @@ class Ledger:
         self.known[rule.id] = rule
         if len(self.known) > _RULES_MAX + _REMOVED_MAX:
             kept = {each.id for each in self.active}
-            oldest = next(key for key in self.known if key not in kept and key > len(self.of_start))
+            oldest = next(key for key in self.known if key not in kept and key > len(self.startup_rules))
             del self.known[oldest]
             self._misses.pop(oldest, None)
             self._removed_ms.pop(oldest, None)
@@ -143,18 +143,18 @@ class Ledger:
         return self.known[rule_id]
 
     async def remove(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> None:
-        await self.look(cluster, chosen)
+        await self.collect_misses(cluster, chosen)
         self._removed_ms |= {rule.id: cluster.clock.time_ms() for rule in chosen if rule in self.active}
         self.active[:] = [rule for rule in self.active if rule not in chosen]
         await self.install(cluster)
 
-    async def _reset(self, order: ControlCall) -> None:
-        await self.remove(order.cluster, list(self.active))
+    async def _reset(self, call: ControlCall) -> None:
+        await self.remove(call.cluster, list(self.active))
         self._removed_ms.clear()
-        for rule_id, rule in enumerate(rules.broker_rules(self.of_start), 1):
+        for rule_id, rule in enumerate(rules.broker_rules(self.startup_rules), 1):
             self._earlier_hits[rule_id] += self.known[rule_id].applied
             self.add(rule, rule_id)
-        await self.install(order.cluster)
+        await self.install(call.cluster)
 
     async def install(self, cluster: ControlledCluster) -> None:
         """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
@@ -167,7 +167,7 @@ class Ledger:
                 if node.serving.node_id not in self._counting:
                     self._start_counting(cluster, node)
 
-    def _start_counting(self, cluster: ControlledCluster, node: Node) -> None:
+    def _start_counting(self, cluster: ControlledCluster, node: ControlledNode) -> None:
         """Start the task that counts a broker's hits. It is restarted after a failure, because requests wait for it."""
         restart = partial(self._start_counting, cluster, node)
         self._counting[node.serving.node_id] = spawn(
@@ -176,7 +176,7 @@ class Ledger:
             lambda _: cluster.clock.call_later(_RESTART_MS, restart),
         )
 
-    async def _count_for(self, cluster: ControlledCluster, node: Node) -> None:
+    async def _count_for(self, cluster: ControlledCluster, node: ControlledNode) -> None:
         """Count the matching requests of a broker in a child process, until the event loop stops."""
         decisions: list[_Decision] = []
         while True:
@@ -193,8 +193,8 @@ class Ledger:
         applied = [(rule.id, items) for rule, items in decide(candidates)]
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
-    async def look(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
-        """Collect the requests that missed these rules, for `shown`. Return the number of hits still in progress."""
+    async def collect_misses(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
+        """Collect the requests that missed these rules, for `describe`. Return the number of hits still in progress."""
         underway = 0
         for rows in await cluster.run_on_running_brokers(_look, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
@@ -204,13 +204,13 @@ class Ledger:
                 kept[1].update(dict.fromkeys(others))
         return underway
 
-    async def shown_since(self, cluster: ControlledCluster, time_ms: int) -> list[dict[str, Any]]:
+    async def describe_since(self, cluster: ControlledCluster, time_ms: int) -> list[dict[str, Any]]:
         """Describe the rules that have been active at any time since `time_ms` and since the last reset."""
-        await self.look(cluster, self.active)
+        await self.collect_misses(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
-        return [self.shown(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
+        return [self.describe(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
 
-    def shown(self, rule: Rule) -> dict[str, Any]:
+    def describe(self, rule: Rule) -> dict[str, Any]:
         """Describe a rule and its hits.
 
         `saw` lists requests that the rule did not match, preferably of its own APIs.
@@ -260,11 +260,11 @@ class _Undecided:
 
 
 @per_engine
-def _install(inside: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+def _install(context: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
     """Install the rules in a broker. Return True if the broker is in a child process, and so has only copies."""
-    faults, is_child = faults_of(inside.broker), os.getpid() != owner_pid
+    faults, is_child = faults_of(context.broker), os.getpid() != owner_pid
     if is_child:
-        undecided, installed = inside.singleton(_Undecided), {rule.id: rule for rule in faults.rules}
+        undecided, installed = context.singleton(_Undecided), {rule.id: rule for rule in faults.rules}
         undecided.used_up &= {rule.id for rule in active}
         faults.decide = undecided.decide
         active = [installed.get(rule.id, rule) for rule in active]
@@ -274,9 +274,9 @@ def _install(inside: NodeContext, active: Sequence[Rule], owner_pid: int) -> Wor
     return is_child
 
 
-def _exchange(inside: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
+def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
     """Apply the ledger's decisions to the previous requests, then wait for new matching requests and return them."""
-    undecided = inside.singleton(_Undecided)
+    undecided = context.singleton(_Undecided)
     for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
         by_id = {rule.id: rule for rule, _ in candidates}
         undecided.used_up.update(used_up)
@@ -291,13 +291,13 @@ def _exchange(inside: NodeContext, decisions: Sequence[_Decision]) -> Work[list[
 
 
 @per_engine
-def _counts(inside: NodeContext) -> Work[list[tuple[int, int]]]:
+def _counts(context: NodeContext) -> Work[list[tuple[int, int]]]:
     yield
-    return [(rule.matched, rule.applied) for rule in faults_of(inside.broker).rules]
+    return [(rule.matched, rule.applied) for rule in faults_of(context.broker).rules]
 
 
 @per_engine
-def _look(inside: NodeContext, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
+def _look(context: NodeContext, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
     yield
-    faults = faults_of(inside.broker)
+    faults = faults_of(context.broker)
     return [(rule.id, faults.underway[rule.id], *faults.misses(rule)) for rule in faults.rules if rule.id in rule_ids]

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
 
 
-class Reading(NamedTuple):
+class PartitionReader(NamedTuple):
     """A client that reads a partition. `group_id` is None if its connection has not revealed its group."""
 
     client_id: str
@@ -31,7 +31,7 @@ class Reading(NamedTuple):
     group_id: str | None
 
 
-class Fetches:
+class FetchTracker:
     """A request `Observer` that records fetches by client id and connection, because a Fetch does not name
     its group.
     """
@@ -67,7 +67,7 @@ class Fetches:
                 partition = topic if isinstance(topic, str) else by_id[topic].name, index
                 self._began_ms[call.context.client_id or "", partition, call.connection] = began_ms
 
-    def since(self, time_ms: int, groups: Mapping[Hashable, str]) -> Counter[Reading]:
+    def since(self, time_ms: int, groups: Mapping[Hashable, str]) -> Counter[PartitionReader]:
         """Count the open connections that have fetched each partition since `time_ms`.
 
         `groups` maps connection ids to group ids.
@@ -75,7 +75,7 @@ class Fetches:
         for call, began_ms in self._pending.items():
             self._note(call, began_ms)
         return Counter(
-            Reading(client_id, partition, groups.get(connection.id))
+            PartitionReader(client_id, partition, groups.get(connection.id))
             for (client_id, partition, connection), began_ms in self._began_ms.items()
             if began_ms >= time_ms and connection.is_open
         )
@@ -85,17 +85,17 @@ class Fetches:
 
 
 @per_engine
-def watch_fetches(inside: NodeContext, wait: int, is_on: bool) -> Work[None]:
+def watch_fetches(context: NodeContext, wait: int, is_on: bool) -> Work[None]:
     """Start or stop tracking fetches for the wait with the id `wait`. Tracking makes Fetch requests slower."""
-    fetches = inside.singleton(Fetches)
+    fetches = context.singleton(FetchTracker)
     (fetches.waits.add if is_on else fetches.waits.discard)(wait)
-    inside.broker.observe(fetches, bool(fetches.waits))
+    context.broker.observe(fetches, bool(fetches.waits))
     if not fetches.waits:
         fetches.forget()
     yield
 
 
 @per_engine
-def fetched_since(inside: NodeContext, wait: int, time_ms: int) -> Work[Counter[Reading]]:
-    yield from watch_fetches(inside, wait, True)  # the broker may have restarted since the wait began
-    return inside.singleton(Fetches).since(time_ms, consumer_notes(inside).groups)
+def fetched_since(context: NodeContext, wait: int, time_ms: int) -> Work[Counter[PartitionReader]]:
+    yield from watch_fetches(context, wait, True)  # the broker may have restarted since the wait began
+    return context.singleton(FetchTracker).since(time_ms, consumer_notes(context).groups)

@@ -27,27 +27,27 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 
-async def expel(order: ControlCall, *, group: str, client_id: str = "*") -> dict[str, Any]:
-    members = await _with_group(order, lambda: on_coordinator(order, group, expel_members, client_id))
+async def expel(call: ControlCall, *, group: str, client_id: str = "*") -> dict[str, Any]:
+    members = await _with_group(call, lambda: on_coordinator(call, group, expel_members, client_id))
     if not members:
         which = "" if client_id == "*" else f" with the client id {client_id}"
         raise ControlError(NOT_FOUND, f"group {group} has no member{which}")
     return {"members": members}
 
 
-async def rebalance(order: ControlCall, *, group: str) -> dict[str, Any]:
-    before = await _with_group(order, lambda: on_coordinator(order, group, _begin_rebalance))
-    return {"epoch": await _with_group(order, lambda: on_coordinator(order, group, _stable_after, before))}
+async def rebalance(call: ControlCall, *, group: str) -> dict[str, Any]:
+    before = await _with_group(call, lambda: on_coordinator(call, group, _begin_rebalance))
+    return {"epoch": await _with_group(call, lambda: on_coordinator(call, group, _stable_after, before))}
 
 
-async def events(order: ControlCall, *, group: str | None = None) -> list[dict[str, Any]]:
-    rows = [row for of_broker in await order.run_on_brokers(_events, group) for row in of_broker]
+async def events(call: ControlCall, *, group: str | None = None) -> list[dict[str, Any]]:
+    rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]
     return sorted(rows, key=lambda row: row["time"])
 
 
-async def _with_group(order: ControlCall, attempt: Callable[[], Awaitable[R]]) -> R:
+async def _with_group(call: ControlCall, attempt: Callable[[], Awaitable[R]]) -> R:
     try:
-        return await order.retry(attempt)
+        return await call.retry(attempt)
     except KafkaError as error:
         if error.code == errors.GROUP_ID_NOT_FOUND:
             raise ControlError(NOT_FOUND, error.message) from None
@@ -55,7 +55,7 @@ async def _with_group(order: ControlCall, attempt: Callable[[], Awaitable[R]]) -
 
 
 async def on_coordinator(
-    order: ControlCall,
+    call: ControlCall,
     group_id: str,
     function: Callable[Concatenate[NodeContext, str, P], Work[R]],
     *arguments: P.args,
@@ -65,23 +65,23 @@ async def on_coordinator(
 
     Raises KafkaError, for example NOT_COORDINATOR if the coordinator has just moved.
     """
-    node_id = await order.run_on_any_broker(_coordinator, group_id)
-    if node_id not in order.cluster.nodes:
+    node_id = await call.run_on_any_broker(_coordinator, group_id)
+    if node_id not in call.cluster.nodes:
         raise ControlError(CONFLICT, f"group {group_id} is on broker {node_id}, which was started elsewhere")
-    result: R = await order.node(node_id).call(function, (group_id, *arguments))
+    result: R = await call.node(node_id).call(function, (group_id, *arguments))
     return result
 
 
 # -- inside a broker --
 
 
-def _coordinator(inside: NodeContext, group_id: str) -> Work[int]:
+def _coordinator(context: NodeContext, group_id: str) -> Work[int]:
     def find() -> Operation[int]:
         node_id: int = yield FindCoordinator(group_id)
         return node_id
 
     try:
-        return (yield from inside.run(find()))
+        return (yield from context.run(find()))
     except KafkaError as error:
         raise _no_group(group_id) if error.code == errors.GROUP_ID_NOT_FOUND else error from None
 
@@ -90,9 +90,9 @@ def _no_group(group_id: str) -> KafkaError:
     return KafkaError(errors.GROUP_ID_NOT_FOUND, f"group {group_id} does not exist")
 
 
-def group_of(inside: NodeContext, group_id: str) -> Group:
+def group_of(context: NodeContext, group_id: str) -> Group:
     """Return the group. Raises KafkaError if it does not exist, or if this broker is not its coordinator."""
-    group = inside.broker.groups.runtime.shard(group_id).groups.get(group_id)
+    group = context.broker.groups.runtime.shard(group_id).groups.get(group_id)
     if group is None:
         raise _no_group(group_id)
     return group
@@ -104,32 +104,32 @@ def epoch_of(group: Group) -> int:
     return epoch
 
 
-def commit(inside: NodeContext, group_id: str, command: Callable[[GroupShard], Decision[Any, Any]]) -> Work[None]:
+def commit(context: NodeContext, group_id: str, command: Callable[[GroupShard], Decision[Any, Any]]) -> Work[None]:
     """Run a command on the shard of a group, and wait for its commit. Raises KafkaError."""
-    runtime = inside.broker.groups.runtime
+    runtime = context.broker.groups.runtime
     if code := (yield from waited(runtime.execute(group_id, lambda shard: command(shard).map(lambda _: 0), int))):
         raise KafkaError(code)
 
 
 @per_engine
-def expel_members(inside: NodeContext, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+def expel_members(context: NodeContext, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
     """Remove the members whose client id matches the pattern, wait for the commit, and return them."""
-    rows = remove_members(inside, group_id, client_id)
-    yield from commit(inside, group_id, lambda _: Decision(None))
+    rows = remove_members(context, group_id, client_id)
+    yield from commit(context, group_id, lambda _: Decision(None))
     return rows
 
 
-def remove_members(inside: NodeContext, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
+def remove_members(context: NodeContext, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
     """Remove the matching members without waiting, so that no member can join between two removals."""
-    group = group_of(inside, group_id)
+    group = group_of(context, group_id)
     if isinstance(group, ClassicGroup) and client_id == "*":
         for member_id in list(group.rebalance.pending_join):  # member ids that were issued but have not joined yet
-            inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, member_id))
+            context.broker.groups.runtime.run(group_id, partial(_expel, group_id, member_id))
     rows = [{"member_id": key, "client_id": each.client_id} for key, each in group.members.items()]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
     for row in rows:
-        inside.singleton(MemberTracker).expelling((group_id, row["member_id"]))
-        inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, row["member_id"]))
+        context.singleton(MemberTracker).expelling((group_id, row["member_id"]))
+        context.broker.groups.runtime.run(group_id, partial(_expel, group_id, row["member_id"]))
     return rows
 
 
@@ -137,13 +137,13 @@ def _expel(group_id: str, member_id: str, shard: GroupShard) -> Decision[None, A
     return shard.expel(group_id, member_id, "expelled by a control")
 
 
-def _begin_rebalance(inside: NodeContext, group_id: str) -> Work[int]:
+def _begin_rebalance(context: NodeContext, group_id: str) -> Work[int]:
     """Trigger a rebalance, and return the group's epoch before it."""
-    group = group_of(inside, group_id)
+    group = group_of(context, group_id)
     if group.is_empty:
         raise ControlError(CONFLICT, f"group {group_id} has no members")
     epoch = epoch_of(group)
-    yield from commit(inside, group_id, lambda shard: shard.rebalance(group_id, "ordered by a control"))
+    yield from commit(context, group_id, lambda shard: shard.rebalance(group_id, "ordered by a control"))
     return epoch
 
 
@@ -155,16 +155,16 @@ def check_stable(group: Group) -> None:
         raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
 
 
-def _stable_after(inside: NodeContext, group_id: str, epoch: int) -> Work[int]:
+def _stable_after(context: NodeContext, group_id: str, epoch: int) -> Work[int]:
     yield
-    group = group_of(inside, group_id)
+    group = group_of(context, group_id)
     check_stable(group)
     if epoch_of(group) <= epoch:
         raise NotYet(f"the members of group {group_id} have not joined again")
     return epoch_of(group)
 
 
-def _events(inside: NodeContext, group_id: str | None) -> Work[list[dict[str, Any]]]:
+def _events(context: NodeContext, group_id: str | None) -> Work[list[dict[str, Any]]]:
     yield
     return [
         {
@@ -176,5 +176,5 @@ def _events(inside: NodeContext, group_id: str | None) -> Work[list[dict[str, An
             "client_id": event.client_id,
             "epoch": event.epoch,
         }
-        for event in inside.broker.groups.events.after(0, group_id)
+        for event in context.broker.groups.events.after(0, group_id)
     ]

@@ -14,10 +14,10 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.dispatch import CONTROLS, describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import per_engine
 from klamm.control.records import Record
-from klamm.control.table import CONTROLS, call, describe
 from klamm.http.cors import Sites
 from klamm.http.message import Handler, Request, Response, pipeline
 from klamm.http.server import HttpServer
@@ -121,7 +121,7 @@ class ControlPort:
                 raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
             if request.method != "POST" and name in CONTROLS:
                 return _not_allowed("controls take POST", "POST")
-            result = await call(self._cluster, name, _arguments(request))
+            result = await run_control(self._cluster, name, _arguments(request))
             return await self._records(result) if name == "records" else _json(200, result)
         except ControlError as error:
             return _error(error)
@@ -145,7 +145,7 @@ class ControlPort:
         credentials = request.headers.get("authorization", ""), request.certificate
         digest = hashlib.sha256(repr(credentials).encode()).digest()
         try:
-            verdict = await self._cluster.order(0).run_on_any_broker(_verdict, request)
+            verdict = await self._cluster.new_call(0).run_on_any_broker(_verdict, request)
         except (ControlError, KafkaError):
             if digest in self._admitted or not self._is_protected:
                 return None
@@ -227,6 +227,6 @@ class _Gate(HttpService):
 
 
 @per_engine
-def _verdict(inside: NodeContext, request: Request) -> Work[Response]:
-    verdict: Response = yield from waited(inside.singleton(_Gate).check(request))
+def _verdict(context: NodeContext, request: Request) -> Work[Response]:
+    verdict: Response = yield from waited(context.singleton(_Gate).check(request))
     return verdict

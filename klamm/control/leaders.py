@@ -34,7 +34,7 @@ class Placement(NamedTuple):
 
 
 async def move(
-    order: ControlCall,
+    call: ControlCall,
     *,
     topic: str | None = None,
     partition: int | None = None,
@@ -44,32 +44,32 @@ async def move(
 ) -> dict[str, Any]:
     if [topic, group, transactional_id].count(None) != 2 or (partition is not None and topic is None):
         raise ControlError(BAD_ARGUMENT, "move takes one of: topic [partition], group, transactional_id")
-    await order.wait_for_metadata()
-    await order.run_on_any_broker(_check_destination, to)
+    await call.wait_for_metadata()
+    await call.run_on_any_broker(_check_destination, to)
     moved = topic or "", partition or 0
     if topic is None:
         internal = TRANSACTION_STATE_TOPIC if group is None else GROUP_METADATA_TOPIC
-        moved = await order.retry(
-            lambda: order.run_on_any_broker(_partition_for, internal, group or transactional_id or "")
+        moved = await call.retry(
+            lambda: call.run_on_any_broker(_partition_for, internal, group or transactional_id or "")
         )
-    replicas = await order.run_on_any_broker(_new_replicas, moved, to)
-    await order.retry(lambda: order.run_on_any_broker(_lead, moved, replicas))
-    await order.wait_for_metadata()
-    if replicas[0] in order.cluster.nodes:
-        await order.retry(lambda: order.run_on(order.node(replicas[0]), check_loaded))
+    replicas = await call.run_on_any_broker(_new_replicas, moved, to)
+    await call.retry(lambda: call.run_on_any_broker(_lead, moved, replicas))
+    await call.wait_for_metadata()
+    if replicas[0] in call.cluster.nodes:
+        await call.retry(lambda: call.run_on(call.node(replicas[0]), check_loaded))
     return {"leader": replicas[0]}
 
 
 @per_engine
-def _broker_ids(inside: NodeContext) -> Work[tuple[list[int], list[int]]]:
+def _broker_ids(context: NodeContext) -> Work[tuple[list[int], list[int]]]:
     """Return the ids of the unfenced brokers, and the ids of all registered brokers."""
     yield
-    cluster = inside.broker.metadata.image.cluster
+    cluster = context.broker.metadata.image.cluster
     return cluster.unfenced, list(cluster.brokers)
 
 
-def _check_destination(inside: NodeContext, to: int | None) -> Work[None]:
-    live, known = yield from _broker_ids(inside)
+def _check_destination(context: NodeContext, to: int | None) -> Work[None]:
+    live, known = yield from _broker_ids(context)
     if to is None and len(live) < 2:
         raise ControlError(CONFLICT, "no other broker is running: a cluster with several brokers is needed")
     if to is not None and to not in live:
@@ -78,8 +78,8 @@ def _check_destination(inside: NodeContext, to: int | None) -> Work[None]:
 
 
 @per_engine
-def _partition_for(inside: NodeContext, topic: str, key: str) -> Work[TopicPartition]:
-    broker = inside.broker
+def _partition_for(context: NodeContext, topic: str, key: str) -> Work[TopicPartition]:
+    broker = context.broker
     if topic not in broker.metadata.image.topics.by_name:
         yield from broker.topics.create([topic])
         raise NotYet(f"topic {topic} does not exist")
@@ -87,24 +87,24 @@ def _partition_for(inside: NodeContext, topic: str, key: str) -> Work[TopicParti
 
 
 @per_engine
-def _placement(inside: NodeContext, partition: TopicPartition) -> Work[Placement]:
+def _placement(context: NodeContext, partition: TopicPartition) -> Work[Placement]:
     yield from ()
     name, index = partition
-    topic = inside.broker.metadata.image.topics.by_name.get(name)
+    topic = context.broker.metadata.image.topics.by_name.get(name)
     if topic is None or index not in topic.partitions:
         raise ControlError(NOT_FOUND, NoSuchPartition(name, None if topic is None else index).message)
     now = topic.partitions[index]
     return Placement(now.leader, now.replicas, now.isr, now.adding_replicas, now.removing_replicas)
 
 
-def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None) -> Work[list[int]]:
+def _new_replicas(context: NodeContext, partition: TopicPartition, to: int | None) -> Work[list[int]]:
     """Return the partition's new replica list.
 
     The new leader comes first, or the preferred leader election would move the leadership back. If the new leader is
     not a replica yet, it replaces the current leader.
     """
-    live, _ = yield from _broker_ids(inside)
-    placement = yield from _placement(inside, partition)
+    live, _ = yield from _broker_ids(context)
+    placement = yield from _placement(context, partition)
     if to is None:
         to = next(
             each for each in (*placement.isr, *placement.replicas, *live) if each != placement.leader and each in live
@@ -113,25 +113,25 @@ def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None
     return [to, *(each for each in placement.replicas if each != replaced)]
 
 
-def _lead(inside: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
+def _lead(context: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
     """Take the next step towards `replicas`: reassign, wait for the ISR, or elect.
 
     Raise NotYet until the first leads.
     """
-    placement, (name, index) = (yield from _placement(inside, partition)), partition
+    placement, (name, index) = (yield from _placement(context, partition)), partition
     request: Any
     if [each for each in placement.replicas if each not in placement.removing_replicas] != replicas:
         topic = AlterPartitionReassignmentsRequest.ReassignableTopic
         rows = [topic.ReassignablePartition(partition_index=index, replicas=replicas)]
         request = AlterPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS, topics=[topic(name=name, partitions=rows)])
-        results = yield from inside.run(send_to_controller(request, lambda response: [response]))
+        results = yield from context.run(send_to_controller(request, lambda response: [response]))
         check(*results, *results[0].responses[0].partitions)
     elif placement.adding_replicas or placement.removing_replicas or replicas[0] not in placement.isr:
         raise NotYet(f"broker {replicas[0]} is not an in-sync replica of {name}-{index}")
     elif placement.leader != replicas[0]:
         chosen = [ElectLeadersRequest.TopicPartitions(topic=name, partitions=[index])]
         request = ElectLeadersRequest(election_type=0, topic_partitions=chosen, timeout_ms=TIMEOUT_MS)
-        results = yield from inside.run(send_to_controller(request, lambda response: [response]))
+        results = yield from context.run(send_to_controller(request, lambda response: [response]))
         elected = results[0].replica_election_results[0].partition_result
         check(*results, *(row for row in elected if row.error_code != errors.ELECTION_NOT_NEEDED))
     else:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MemberKey = tuple[str, str]
 """A group id and a member id."""
 
-OF_MEMBERS: Final = frozenset(
+MEMBER_APIS: Final = frozenset(
     {
         apis.JOIN_GROUP, apis.SYNC_GROUP, apis.HEARTBEAT, apis.CONSUMER_GROUP_HEARTBEAT, apis.SHARE_GROUP_HEARTBEAT,
         apis.STREAMS_GROUP_HEARTBEAT,
@@ -33,7 +33,7 @@ SILENCE_MS: Final = _USUAL_INTERVAL_MS + _LATE_MS
 _KEPT_MIN: Final = 1000
 
 
-class _Heard(NamedTuple):
+class _LastRequest(NamedTuple):
     """The last request of a member. `interval_ms` is the longest time seen between two of its heartbeats."""
 
     connection: Connection
@@ -48,7 +48,7 @@ class MemberTracker:
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._clock = broker, broker.clock
-        self._heard: dict[MemberKey, _Heard] = {}
+        self._heard: dict[MemberKey, _LastRequest] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: dict[MemberKey, float] = {}
         """The expelled members that have not noticed yet, each with the monotonic time when its heartbeat is overdue.
@@ -139,7 +139,7 @@ class MemberTracker:
         return sorted({*self._unaware, *self._refused})
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in OF_MEMBERS
+        return context.api_key in MEMBER_APIS
 
     def began(self, call: Call) -> None:
         if call.connection is not None:
@@ -158,7 +158,7 @@ class MemberTracker:
             interval_ms = max(before.interval_ms, now_ms - before.at_ms)
         # A static member that leaves stays in its group until its session times out.
         has_left = getattr(request, "member_epoch", 0) < 0
-        self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left, call.context.client_id)
+        self._heard[member] = _LastRequest(call.connection, now_ms, interval_ms, has_left, call.context.client_id)
         if self._unaware or self._refused:
             self._note_return(call.context, request, getattr(response, "error_code", 0))
         if len(self._heard) + len(self._pending) > self._kept_max:
@@ -185,6 +185,6 @@ def _is_open(connection: Connection) -> bool:
     return connection.is_open and not connection.has_eof
 
 
-def watch_members(inside: NodeContext) -> Work[None]:
-    inside.broker.observe(inside.singleton(MemberTracker), True)
+def watch_members(context: NodeContext) -> Work[None]:
+    context.broker.observe(context.singleton(MemberTracker), True)
     yield

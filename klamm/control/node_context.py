@@ -36,13 +36,13 @@ class NodeContext:
     def __init__(self, broker: Broker, services: Mapping[str, HttpService]) -> None:
         self.broker, self.services = broker, services
         self.clock = broker.clock
-        self._kept: dict[Callable[..., Any], Any] = {}
+        self._singletons: dict[Callable[..., Any], Any] = {}
 
     def singleton(self, kind: Callable[[Broker], R]) -> R:
         """Return this node's instance of `kind`, creating it from the broker on first use."""
-        if kind not in self._kept:
-            self._kept[kind] = kind(self.broker)
-        kept: R = self._kept[kind]
+        if kind not in self._singletons:
+            self._singletons[kind] = kind(self.broker)
+        kept: R = self._singletons[kind]
         return kept
 
     @cached_property
@@ -79,10 +79,10 @@ def per_engine(function: Callable[Concatenate[NodeContext, P], R]) -> Callable[C
     """
 
     @wraps(function)
-    def call(inside: NodeContext, /, *arguments: P.args, **named: P.kwargs) -> R:
-        if isinstance(inside, NodeContext):
-            return function(inside, *arguments, **named)
-        return getattr(inside, function.__name__.lstrip("_"))(*arguments, **named)
+    def call(context: NodeContext, /, *arguments: P.args, **named: P.kwargs) -> R:
+        if isinstance(context, NodeContext):
+            return function(context, *arguments, **named)
+        return getattr(context, function.__name__.lstrip("_"))(*arguments, **named)
 
     return call
 
@@ -98,7 +98,7 @@ def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
 
 
 @per_engine
-def check_loaded(inside: NodeContext) -> Work[None]:
+def check_loaded(context: NodeContext) -> Work[None]:
     yield
-    if any(runtime.is_loading for runtime in coordinators(inside.broker)):
-        raise NotYet(f"broker {inside.broker.node_id} is loading its groups or transactions")
+    if any(runtime.is_loading for runtime in coordinators(context.broker)):
+        raise NotYet(f"broker {context.broker.node_id} is loading its groups or transactions")

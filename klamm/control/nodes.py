@@ -8,16 +8,16 @@ from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, ControlError
 
 
-async def node(order: ControlCall, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
-    chosen = order.node(id)
+async def node(call: ControlCall, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
+    chosen = call.node(id)
     if chosen.is_ready == (do == "start"):
         raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}")
     if do != "start":
-        await order.cluster.end_node(chosen, is_clean=do != "kill")
+        await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        order.waits_for(f"node {id} does not serve yet: most of the controllers must be running")
+        call.waits_for(f"node {id} does not serve yet: most of the controllers must be running")
         try:
-            await order.cluster.start_node(chosen)
+            await call.cluster.start_node(chosen)
         except BaseException as error:
             await chosen.kill()
             if isinstance(error, Exception):

@@ -34,30 +34,30 @@ class Record(NamedTuple):
 
 
 async def records(
-    order: ControlCall, *, topic: str, partition: int | None = None, decode: bool = False
+    call: ControlCall, *, topic: str, partition: int | None = None, decode: bool = False
 ) -> Sequence[tuple[object, ...]]:
     if decode:
-        return await order.retry(lambda: order.run_on_any_broker(_decoded_records, topic, partition))
-    return await order.retry(lambda: order.run_on_any_broker(_records, topic, partition))
+        return await call.retry(lambda: call.run_on_any_broker(_decoded_records, topic, partition))
+    return await call.retry(lambda: call.run_on_any_broker(_records, topic, partition))
 
 
-def schemas_of(inside: NodeContext) -> Schemas:
+def schemas_of(context: NodeContext) -> Schemas:
     """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
     from klamm.schemas.lookup import Schemas
 
-    if "registry" not in inside.services:
+    if "registry" not in context.services:
         raise ControlError(
             CONFLICT, "decode needs the Schema Registry: start the cluster with --registry, or registry=True"
         )
-    return Schemas(inside.services["registry"].respond, inside.broker.runtime)
+    return Schemas(context.services["registry"].respond, context.broker.runtime)
 
 
-def _decoded_records(inside: NodeContext, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
+def _decoded_records(context: NodeContext, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
     from klamm.schemas.lookup import NoSchemaError
     from klamm.schemas.record_values import decode_record
 
-    schemas, rows = schemas_of(inside), []
-    for record in (yield from _records(inside, topic, index)):
+    schemas, rows = schemas_of(context), []
+    for record in (yield from _records(context, topic, index)):
         try:
             rows.append((yield from decode_record(schemas, *record)))
         except NoSchemaError as error:
@@ -66,19 +66,19 @@ def _decoded_records(inside: NodeContext, topic: str, index: int | None) -> Work
     return rows
 
 
-def _records(inside: NodeContext, topic: str, index: int | None) -> Work[list[Record]]:
+def _records(context: NodeContext, topic: str, index: int | None) -> Work[list[Record]]:
     try:
-        partitions = yield from inside.run(partitions_of([topic]))
+        partitions = yield from context.run(partitions_of([topic]))
         if index is not None and (topic, index) not in partitions:
             raise NoSuchPartition(topic, index)
     except NoSuchPartition as error:
         raise ControlError(NOT_FOUND, error.message) from None
-    reader = yield from inside.run(
+    reader = yield from context.run(
         committed_reader({partition: 0 for partition in partitions if index in (None, partition[1])})
     )
     rows: dict[int, list[Record]] = {}
     while not reader.is_done:
-        for consumed in (yield from inside.run(reader.read(1))):
+        for consumed in (yield from context.run(reader.read(1))):
             rows.setdefault(consumed.partition[1], []).append(_record(consumed))
         yield
     return [row for _, of_partition in sorted(rows.items()) for row in of_partition]

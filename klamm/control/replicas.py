@@ -14,7 +14,7 @@ PartitionKey = tuple[bytes, int]
 """A topic id and a partition index."""
 
 
-class Position(NamedTuple):
+class LeaderPosition(NamedTuple):
     """The epoch and offsets of a partition on its leader."""
 
     topic: str
@@ -24,36 +24,36 @@ class Position(NamedTuple):
     next_offset: int
 
 
-async def positions(order: ControlCall, topic: str | None = None) -> dict[PartitionKey, Position]:
+async def positions(call: ControlCall, topic: str | None = None) -> dict[PartitionKey, LeaderPosition]:
     """Return the positions of the partitions that running brokers lead, for one topic or for all."""
-    rows = [row for of_broker in await order.retry(lambda: order.run_on_brokers(_led, topic)) for row in of_broker]
+    rows = [row for of_broker in await call.retry(lambda: call.run_on_brokers(_led, topic)) for row in of_broker]
     return dict(sorted(rows, key=lambda row: row[1].leader_epoch))
 
 
-async def await_followers(order: ControlCall, leaders: Mapping[PartitionKey, Position]) -> None:
+async def await_followers(call: ControlCall, leaders: Mapping[PartitionKey, LeaderPosition]) -> None:
     """Wait until in-sync followers know the start offsets and high watermarks of their leaders."""
-    await order.retry(lambda: order.run_on_brokers(_check_followers, leaders))
+    await call.retry(lambda: call.run_on_brokers(_check_followers, leaders))
 
 
-async def await_replication(order: ControlCall) -> None:
+async def await_replication(call: ControlCall) -> None:
     """Wait until all records written so far are below the high watermark on every in-sync replica."""
-    ends = {key: each._replace(high_watermark=each.next_offset) for key, each in (await positions(order)).items()}
-    await await_followers(order, ends)
+    ends = {key: each._replace(high_watermark=each.next_offset) for key, each in (await positions(call)).items()}
+    await await_followers(call, ends)
 
 
-def _led(inside: NodeContext, topic: str | None) -> Work[list[tuple[PartitionKey, Position]]]:
+def _led(context: NodeContext, topic: str | None) -> Work[list[tuple[PartitionKey, LeaderPosition]]]:
     rows, pace = [], Pace(200)
-    for led in list(inside.broker.replicas):
+    for led in list(context.broker.replicas):
         if topic in (None, led.topic):
             offsets = led.log.log_start_offset, led.log.high_watermark, led.log.next_offset
-            rows.append(((led.topic_id, led.index), Position(led.topic, led.leader_epoch, *offsets)))
+            rows.append(((led.topic_id, led.index), LeaderPosition(led.topic, led.leader_epoch, *offsets)))
         if pace.is_over():
             yield
     return rows
 
 
-def _check_followers(inside: NodeContext, leaders: Mapping[PartitionKey, Position]) -> Work[None]:
-    broker, pace = inside.broker, Pace(200)
+def _check_followers(context: NodeContext, leaders: Mapping[PartitionKey, LeaderPosition]) -> Work[None]:
+    broker, pace = context.broker, Pace(200)
     for followed in broker.replicas.followed:
         leader, log = leaders.get((followed.topic_id, followed.index)), followed.log
         topic = broker.metadata.image.topics.by_id.get(followed.topic_id)

@@ -33,12 +33,12 @@ _ERRORS_MAX: Final = 3
 """The number of errors that are listed for one response."""
 _TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
 
-Row = dict[str, Any]
+ReportRow = dict[str, Any]
 
 
-async def report(order: ControlCall, *, since: int = 0) -> dict[str, Any]:
+async def report(call: ControlCall, *, since: int = 0) -> dict[str, Any]:
     """Report what happened after `since`, in ms since the epoch. A node's entries are lost when it stops."""
-    seen = await order.cluster.run_on_running_brokers(_seen, since)
+    seen = await call.cluster.run_on_running_brokers(_seen, since)
     result: dict[str, Any] = {}
     lines: list[str] = []
     for kind, title in _TITLES.items():
@@ -53,33 +53,33 @@ async def report(order: ControlCall, *, since: int = 0) -> dict[str, Any]:
             lines.append(f"{title}{f' (the last {_SHOWN} of {len(rows)})' * (len(rows) > _SHOWN)}:")
             lines += map(_line, result[kind])
     result["faults"] = []
-    if "faults" in order.cluster.repeated:
-        from klamm.control.faults import Ledger
+    if "faults" in call.cluster.repeated:
+        from klamm.control.faults import FaultLedger
 
-        result["faults"] = await order.cluster.singleton(Ledger).shown_since(order.cluster, since)
+        result["faults"] = await call.cluster.singleton(FaultLedger).describe_since(call.cluster, since)
         lines += ["fault rules:"] * bool(result["faults"]) + [f"  {row['text']}" for row in result["faults"][-_SHOWN:]]
-    if down := [str(node_id) for node_id, node in order.cluster.nodes.items() if not node.is_ready]:
+    if down := [str(node_id) for node_id, node in call.cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     return {**result, "text": "\n".join(lines)}
 
 
-async def begin_report(order: ControlCall) -> None:
-    async def forget(order: ControlCall) -> None:
-        await order.cluster.run_on_running_brokers(_forget)
+async def begin_report(call: ControlCall) -> None:
+    async def forget(call: ControlCall) -> None:
+        await call.cluster.run_on_running_brokers(_forget)
 
-    order.cluster.on_reset["report"] = forget
-    await order.cluster.repeat("report", _watch)
+    call.cluster.on_reset["report"] = forget
+    await call.cluster.repeat("report", _watch)
 
 
-def _without_repetitions(rows: list[Row]) -> list[Row]:
+def _without_repetitions(rows: list[ReportRow]) -> list[ReportRow]:
     """Merge rows with the same text into the last of them, and give that row a `count`."""
-    last: dict[str, Row] = {}
+    last: dict[str, ReportRow] = {}
     for row in rows:
         last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
     return list(last.values())
 
 
-def _line(row: Row) -> str:
+def _line(row: ReportRow) -> str:
     """Format a row as a line that begins with its time in UTC."""
     seconds, ms = divmod(row["time"] % 86_400_000, 1000)
     repeated = f" ({row['count']} times)" if row.get("count", 1) > 1 else ""
@@ -89,7 +89,7 @@ def _line(row: Row) -> str:
 def failure_row(
     time_ms: int, api_key: int, version: int, client_id: str | None, node_id: int, result: Message | Exception,
     names: TopicLookup,
-) -> Row:  # fmt: skip
+) -> ReportRow:  # fmt: skip
     """Return the report row for a request that failed, or whose response has error codes."""
     if isinstance(result, Message):
         reported = errors_in(result, names, _ERRORS_MAX + 1)
@@ -113,7 +113,7 @@ class _Warnings(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
-        self.rows: deque[Row] = deque(maxlen=_KEPT)
+        self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
         self.loops: set[int] = set()
         self._count = 0
 
@@ -143,7 +143,7 @@ class _Failures:
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names
-        self.rows: deque[Row] = deque(maxlen=_KEPT)
+        self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
         self.began_ms = real_time.time_ns() // 1_000_000
 
     def watch(self, context: RequestContext, result: object) -> None:
@@ -163,32 +163,32 @@ class _Failures:
 
 
 @per_engine
-def _watch(inside: NodeContext) -> Work[None]:
-    inside.broker.request_counts.watch = inside.singleton(_Failures).watch
+def _watch(context: NodeContext) -> Work[None]:
+    context.broker.request_counts.watch = context.singleton(_Failures).watch
     logging.getLogger("klamm").addHandler(_WARNINGS)
     _WARNINGS.loops.add(threading.get_ident())
     yield
 
 
 @per_engine
-def _forget(inside: NodeContext) -> Work[None]:
-    failures = inside.singleton(_Failures)
+def _forget(context: NodeContext) -> Work[None]:
+    failures = context.singleton(_Failures)
     failures.rows.clear()
     failures.began_ms = real_time.time_ns() // 1_000_000 + 1
     yield
 
 
 @per_engine
-def _seen(inside: NodeContext, since_ms: int) -> Work[dict[str, list[Row]]]:
+def _seen(context: NodeContext, since_ms: int) -> Work[dict[str, list[ReportRow]]]:
     yield
-    failures, others = inside.singleton(_Failures), _WARNINGS.loops - {threading.get_ident()}
+    failures, others = context.singleton(_Failures), _WARNINGS.loops - {threading.get_ident()}
     events = [
         {
             "time": event.time_ms,
             "group": event.group_id,
             "text": ", ".join(filter(None, (f"group {event.group_id}: {event.kind}", event.member_id, event.text))),
         }
-        for event in (inside.broker.groups.events.after(0) if inside.broker.has_groups else ())
+        for event in (context.broker.groups.events.after(0) if context.broker.has_groups else ())
     ]
     warnings = [row for row in list(_WARNINGS.rows) if row["thread"] not in others and row["time"] >= failures.began_ms]
     seen = {"errors": failures.rows, "events": events, "warnings": warnings}

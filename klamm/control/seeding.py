@@ -14,7 +14,7 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.topics import Deleted, NewTopic, create
+from klamm.control.topics import DeletedTopics, NewTopic, create
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -38,51 +38,51 @@ class Seed(NamedTuple):
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
 
 
-async def plant(seed: Seed, order: ControlCall) -> None:
+async def create_seed(seed: Seed, call: ControlCall) -> None:
     """Create the seed's topics, schemas and records. Raises ControlError or TimeoutError.
 
     An existing topic is not changed, and a topic that has ever had a record gets no seed records.
     """
-    order.cluster.singleton(Deleted).names.update(topic.name for topic in seed.topics)
+    call.cluster.singleton(DeletedTopics).names.update(topic.name for topic in seed.topics)
     for topic in seed.topics:
-        await order.retry(lambda: _create(order, topic))  # noqa: B023  # awaited here
-    await order.wait_for_metadata()
+        await call.retry(lambda: _create(call, topic))  # noqa: B023  # awaited here
+    await call.wait_for_metadata()
     for subject, body in seed.schemas:
-        await order.retry(lambda: order.run_on_any_broker(_register, subject, body))  # noqa: B023
+        await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
-        await order.retry(lambda: order.run_on_any_broker(_produce, name, records))  # noqa: B023
+        await call.retry(lambda: call.run_on_any_broker(_produce, name, records))  # noqa: B023
 
 
-async def _create(order: ControlCall, topic: NewTopic) -> None:
+async def _create(call: ControlCall, topic: NewTopic) -> None:
     try:
-        await create(order, topic)
+        await create(call, topic)
     except KafkaError as error:
         if error.code == errors.TOPIC_ALREADY_EXISTS:
-            await order.wait_for_metadata()
-            if (count := await order.run_on_any_broker(_partition_count, topic.name)) != topic.partitions > 0:
+            await call.wait_for_metadata()
+            if (count := await call.run_on_any_broker(_partition_count, topic.name)) != topic.partitions > 0:
                 log.warning("topic %s exists, and keeps its %d partitions in place of %d", topic[0], count, topic[1])
-        elif error.code == errors.INVALID_REPLICATION_FACTOR and await order.run_on_any_broker(
-            _may_grow, [*order.cluster.nodes]
+        elif error.code == errors.INVALID_REPLICATION_FACTOR and await call.run_on_any_broker(
+            _may_grow, [*call.cluster.nodes]
         ):
             raise NotYet(f"topic {topic.name} waits for more brokers: {error.message}") from None
         else:
             raise ControlError(BAD_ARGUMENT, f"cannot create the topic {topic.name}: {error.message}") from None
 
 
-def _partition_count(inside: NodeContext, name: str) -> Work[int]:
-    return len((yield from inside.run(partitions_of([name]))))
+def _partition_count(context: NodeContext, name: str) -> Work[int]:
+    return len((yield from context.run(partitions_of([name]))))
 
 
 @per_engine
-def _may_grow(inside: NodeContext, own_nodes: list[int]) -> Work[bool]:
+def _may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
     """Return whether the quorum has voters that were started elsewhere. If so, more brokers may be starting too."""
     yield
-    return not set(inside.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
+    return not set(context.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
 
 
-def _register(inside: NodeContext, subject: str, body: Mapping[str, Any]) -> Work[None]:
+def _register(context: NodeContext, subject: str, body: Mapping[str, Any]) -> Work[None]:
     path, headers = f"/subjects/{quote(subject, safe='')}/versions", {"content-type": "application/json"}
-    response = yield from waited(inside.services["registry"].respond(Request("POST", path, "", headers, _bytes(body))))
+    response = yield from waited(context.services["registry"].respond(Request("POST", path, "", headers, _bytes(body))))
     if response.status >= _SERVER_ERROR:
         raise NotYet(f"the Schema Registry is not available: {response.body.decode()}")
     if response.status != 200:
@@ -94,21 +94,21 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(inside: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
-    partitions = yield from inside.run(partitions_of([name]))
-    if any(end.offset for end in (yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
+def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
+    partitions = yield from context.run(partitions_of([name]))
+    if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return
-    records = yield from _encoded(inside, name, declared)
+    records = yield from _encoded(context, name, declared)
     for record in records:
         if record.partition is not None and (name, record.partition) not in partitions:
             raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
-    results = yield from inside.run(Producer(name, 0).produce(records, inside.clock.time_ms()))
+    results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
 
 
-def _encoded(inside: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
+def _encoded(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
     records = [each for each in declared if isinstance(each, NewRecord)]
     if len(records) == len(declared):
         return records
@@ -116,7 +116,7 @@ def _encoded(inside: NodeContext, name: str, declared: Sequence[NewRecord | dict
     from klamm.schemas.lookup import NoSchemaError
     from klamm.schemas.record_values import encode
 
-    schemas, records = schemas_of(inside), []
+    schemas, records = schemas_of(context), []
     for number, each in enumerate(declared, 1):
         try:
             records.append(each if isinstance(each, NewRecord) else (yield from encode(schemas, name, each)))

@@ -28,7 +28,7 @@ class NewTopic(NamedTuple):
     config: Mapping[str, str] = {}
 
 
-class Deleted:
+class DeletedTopics:
     """The names of the topics that resets have deleted, and that clients may have auto-created since."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class Deleted:
 
 
 async def create_topic(
-    order: ControlCall,
+    call: ControlCall,
     *,
     topic: str,
     partitions: int = 1,
@@ -45,17 +45,17 @@ async def create_topic(
 ) -> dict[str, Any]:
     try:
         await create(
-            order, NewTopic(topic, partitions, -1 if replication_factor is None else replication_factor, config or {})
+            call, NewTopic(topic, partitions, -1 if replication_factor is None else replication_factor, config or {})
         )
     except KafkaError as error:
         if error.code == errors.TOPIC_ALREADY_EXISTS:
             raise
         raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error}") from None
-    await order.wait_for_metadata()
+    await call.wait_for_metadata()
     return {"topic": topic, "partitions": partitions}
 
 
-async def create(order: ControlCall, new: NewTopic) -> None:
+async def create(call: ControlCall, new: NewTopic) -> None:
     """Create a topic, or take over an empty one that a client has auto-created after a reset.
 
     Raises KafkaError, for example TOPIC_ALREADY_EXISTS for any other existing topic.
@@ -63,52 +63,52 @@ async def create(order: ControlCall, new: NewTopic) -> None:
 
     async def attempt() -> None:
         try:
-            await order.run_on_any_broker(_create, new)
+            await call.run_on_any_broker(_create, new)
         except KafkaError as error:
-            if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in order.cluster.singleton(Deleted).names:
+            if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in call.cluster.singleton(DeletedTopics).names:
                 raise
-            await order.wait_for_metadata()
-            if not any(await order.run_on_brokers(_is_automatic, new.name)) or not await order.run_on_any_broker(
+            await call.wait_for_metadata()
+            if not any(await call.run_on_brokers(_is_automatic, new.name)) or not await call.run_on_any_broker(
                 _replace, new
             ):
                 raise
 
-    await order.retry(attempt)
-    order.cluster.singleton(Deleted).names.discard(new.name)
+    await call.retry(attempt)
+    call.cluster.singleton(DeletedTopics).names.discard(new.name)
 
 
-def _create(inside: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
+def _create(context: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
     name, count, factor, config = new
     creation = topics.create_topic(
         name, partitions=count, replication_factor=factor, config=config.items(), validate_only=validate_only
     )
-    return inside.run(creation)
+    return context.run(creation)
 
 
 @per_engine
-def _is_automatic(inside: NodeContext, name: str) -> Work[bool]:
+def _is_automatic(context: NodeContext, name: str) -> Work[bool]:
     yield
-    broker = inside.broker
+    broker = context.broker
     if name not in broker.metadata.image.topics.by_name or name in broker.topics.creating:
         raise NotYet(f"clients are creating the topic {name}")
     return name in broker.topics.automatic
 
 
-def _replace(inside: NodeContext, new: NewTopic) -> Work[bool]:
+def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
     """Change an auto-created topic to match `new`. Return False if it already has records.
 
     The topic is altered instead of recreated where possible, because clients already know its topic id.
     """
-    known = (yield from inside.run(topics.list_topics([new.name])))[0].partitions
-    ends = yield from inside.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
+    known = (yield from context.run(topics.list_topics([new.name])))[0].partitions
+    ends = yield from context.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):
         return False
-    count, factor = yield from _create(inside, new._replace(name="klamm.validated-only"), validate_only=True)
+    count, factor = yield from _create(context, new._replace(name="klamm.validated-only"), validate_only=True)
     if count < len(known) or factor != len(known[0].replicas):
-        yield from inside.run(topics.delete_topics([new.name], if_exists=True))
+        yield from context.run(topics.delete_topics([new.name], if_exists=True))
         raise NotYet(f"clients keep creating the topic {new.name}")
     if new.config:
-        yield from inside.run(configs.alter_configs(configs.TOPIC, new.name, list(new.config.items())))
+        yield from context.run(configs.alter_configs(configs.TOPIC, new.name, list(new.config.items())))
     if count > len(known):
-        yield from inside.run(topics.add_partitions(new.name, count))
+        yield from context.run(topics.add_partitions(new.name, count))
     return True

@@ -17,7 +17,7 @@ from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
-from klamm.control.fetches import Reading, fetched_since, watch_fetches
+from klamm.control.fetches import PartitionReader, fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.lag import explanations, lags_of, partition_names
 from klamm.control.member_tracker import MemberTracker
@@ -35,7 +35,7 @@ _COUNTED_MAX: Final = 10_000
 
 
 async def wait(
-    order: ControlCall,
+    call: ControlCall,
     *,
     group: str | None = None,
     members: int | None = None,
@@ -45,17 +45,17 @@ async def wait(
     fault: int | None = None,
     hits: int | None = None,
 ) -> dict[str, Any]:
-    given = {name for name, value in locals().items() if value is not None} - {"order"}
+    given = {name for name, value in locals().items() if value is not None} - {"call"}
     if group is not None and given <= {"group", "members", "topic"}:
-        return await _wait_until_stable(order, group, members, topic)
+        return await _wait_until_stable(call, group, members, topic)
     if group is not None and lag is not None and given <= {"group", "lag", "topic"}:
-        return await order.retry(lambda: _existing(_check_lag(order, group, lag, topic)))
+        return await call.retry(lambda: _existing(_check_lag(call, group, lag, topic)))
     if topic is not None and given <= {"topic", "records"}:
-        return await _wait_for_records(order, topic, 1 if records is None else records)
+        return await _wait_for_records(call, topic, 1 if records is None else records)
     if fault is not None and given <= {"fault", "hits"}:
         from klamm.control.faults import wait_for_hits
 
-        return await wait_for_hits(order, fault, 1 if hits is None else hits)
+        return await wait_for_hits(call, fault, 1 if hits is None else hits)
     raise ControlError(BAD_ARGUMENT, f"wait takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}")
 
 
@@ -69,12 +69,12 @@ async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
         raise
 
 
-async def _partitions_anywhere(order: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
+async def _partitions_anywhere(call: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
     """Return the partitions of these topics that any broker knows, because some brokers may have stale metadata."""
-    return set().union(*await order.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
+    return set().union(*await call.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
 
 
-def _known_partitions(inside: NodeContext, topics: list[str]) -> Work[list[TopicPartition]]:
+def _known_partitions(context: NodeContext, topics: list[str]) -> Work[list[TopicPartition]]:
     def find() -> Operation[list[TopicPartition]]:
         partitions = []
         for name, topic in (yield FindLeaders(topics)).items():
@@ -84,19 +84,19 @@ def _known_partitions(inside: NodeContext, topics: list[str]) -> Work[list[Topic
                 raise topic
         return partitions
 
-    return inside.run(find())
+    return context.run(find())
 
 
 @per_engine
-def _group_type(inside: NodeContext, group_id: str) -> Work[str]:
+def _group_type(context: NodeContext, group_id: str) -> Work[str]:
     yield from ()
-    return group_of(inside, group_id).type_name
+    return group_of(context, group_id).type_name
 
 
 @per_engine
-def _subscribed(inside: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
+def _subscribed(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
     yield from ()
-    group, topics = group_of(inside, group_id), inside.broker.metadata.image.topics.by_name
+    group, topics = group_of(context, group_id), context.broker.metadata.image.topics.by_name
     if group.is_empty or getattr(group, "subscribed_topics", ()) is None:  # classic members need not be consumers
         return set()
     return {(name, index) for name, each in topics.items() if group.is_subscribed(name) for index in each.partitions}
@@ -118,41 +118,41 @@ class _Stable(NamedTuple):
     awaited: set[TopicPartition]
 
 
-async def _wait_until_stable(order: ControlCall, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
+async def _wait_until_stable(call: ControlCall, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
     if count == 0 and topic is not None:
         raise ControlError(BAD_ARGUMENT, "topic has no effect with members=0: a group without members reads nothing")
 
     async def attempt() -> dict[str, Any]:
         try:
-            stable = await on_coordinator(order, group_id, _stable, count, topic)
+            stable = await on_coordinator(call, group_id, _stable, count, topic)
         except KafkaError as error:
             if error.code != errors.GROUP_ID_NOT_FOUND:
                 raise
             if count == 0:
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
-        if new := await _partitions_anywhere(order, {name for name, _ in stable.awaited}) - stable.awaited:
+        if new := await _partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
             raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.shown)
         if stable.unplaced:
-            await _check_fetched(order, group_id, stable)
+            await _check_fetched(call, group_id, stable)
         return stable.shown
 
     try:
-        await order.run_on_brokers(watch_fetches, id(order), True)
-        return await order.retry(attempt)
+        await call.run_on_brokers(watch_fetches, id(call), True)
+        return await call.retry(attempt)
     finally:
         with contextlib.suppress(KafkaError, ClusterError):
-            await order.run_on_brokers(watch_fetches, id(order), False)
+            await call.run_on_brokers(watch_fetches, id(call), False)
 
 
-async def _check_fetched(order: ControlCall, group_id: str, stable: _Stable) -> None:
+async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> None:
     """Raise NotYet unless the members have fetched the partitions for which they have no committed offset."""
     rivals: set[str] = set()
     if stable.shown["type"] == groups.SHARE:
-        missing = {key[1] for key in stable.unplaced}.difference(*await order.run_on_brokers(_shared, group_id))
+        missing = {key[1] for key in stable.unplaced}.difference(*await call.run_on_brokers(_shared, group_id))
     else:
-        fetched = sum(await order.run_on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
-        readers = sum(await order.run_on_brokers(_readers, stable.unplaced), Counter())
+        fetched = sum(await call.run_on_brokers(fetched_since, id(call), stable.changed_ms), Counter())
+        readers = sum(await call.run_on_brokers(_readers, stable.unplaced), Counter())
         missing, rivals = _not_fetched(group_id, stable.unplaced, fetched, readers)
     if not missing:
         return
@@ -168,7 +168,10 @@ async def _check_fetched(order: ControlCall, group_id: str, stable: _Stable) -> 
 
 
 def _not_fetched(
-    group_id: str, unplaced: set[tuple[str, TopicPartition]], fetched: Counter[Reading], readers: Counter[Reading]
+    group_id: str,
+    unplaced: set[tuple[str, TopicPartition]],
+    fetched: Counter[PartitionReader],
+    readers: Counter[PartitionReader],
 ) -> tuple[set[TopicPartition], set[str]]:
     """Return the partitions that the group may not have fetched, and the other groups that make this ambiguous.
 
@@ -181,31 +184,31 @@ def _not_fetched(
             others[reader.client_id, reader.partition][reader.group_id or ""] += count
     missing, rivals = set(), set[str]()
     for key in unplaced:
-        anonymous = fetched[Reading(*key, None)]
-        if not fetched[Reading(*key, group_id)] and anonymous <= others[key].total():
+        anonymous = fetched[PartitionReader(*key, None)]
+        if not fetched[PartitionReader(*key, group_id)] and anonymous <= others[key].total():
             missing.add(key[1])
             rivals.update(others[key] if anonymous else ())
     return missing, rivals
 
 
 @per_engine
-def _shared(inside: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
+def _shared(context: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
     """Return the partitions for which this broker has loaded the share group's start offset."""
     yield
-    known = inside.broker.shares.partitions if inside.broker.has_shares else []
+    known = context.broker.shares.partitions if context.broker.has_shares else []
     loaded = [each.partition for each in known if each.key.group_id == group_id and each.is_loaded]
     return [(partition.topic, partition.index) for partition in loaded]
 
 
-def _stable(inside: NodeContext, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
-    kind = yield from _group_type(inside, group_id)
-    described = yield from inside.run(groups.describe_group(group_id, [kind]))
+def _stable(context: NodeContext, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
+    kind = yield from _group_type(context, group_id)
+    described = yield from context.run(groups.describe_group(group_id, [kind]))
     members = described.members
     shown = {
         "group": group_id,
         "type": described.type,
         "state": described.state,
-        "epoch": _epoch(inside, described),
+        "epoch": _epoch(context, described),
         "members": [
             {"member_id": each.member_id, "client_id": each.client_id, "partitions": _by_topic(each.partitions)}
             for each in members
@@ -217,43 +220,43 @@ def _stable(inside: NodeContext, group_id: str, count: int | None, topic: str | 
     if not members:
         return _Stable(shown, 0, set(), set())
     try:
-        _check_assigned(inside, described)
+        _check_assigned(context, described)
     except NotYet as missing:
         raise NotYet(missing.reason, shown) from None
     held = {(each.client_id, partition) for each in members for partition in each.partitions}
     if topic is None:
-        awaited = yield from _subscribed(inside, group_id)
+        awaited = yield from _subscribed(context, group_id)
     else:
-        awaited = set((yield from _partitions(inside, topic)))
+        awaited = set((yield from _partitions(context, topic)))
         held = {key for key in held if key[1] in awaited}
     free = awaited - {key[1] for key in held}
     if described.state != "Stable" or free:
         what = "its partitions" if described.state != "Stable" else partition_names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", shown)
-    committed = yield from inside.run(groups.committed_offsets(group_id, described.type))
-    ranges = yield from inside.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
+    committed = yield from context.run(groups.committed_offsets(group_id, described.type))
+    ranges = yield from context.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
     placed = {
         partition_key
         for partition_key, (start, end) in ranges.items()
         if start <= committed[partition_key].offset <= end
     }
     unplaced = {key for key in held if key[1] not in placed}
-    return _Stable(shown, _changed_ms(inside, group_id), unplaced, awaited)
+    return _Stable(shown, _changed_ms(context, group_id), unplaced, awaited)
 
 
 @per_engine
-def _epoch(inside: NodeContext, group: groups.Group) -> int:
-    return epoch_of(group_of(inside, group.group_id))
+def _epoch(context: NodeContext, group: groups.Group) -> int:
+    return epoch_of(group_of(context, group.group_id))
 
 
 @per_engine
-def _check_assigned(inside: NodeContext, group: groups.Group) -> None:
-    check_stable(group_of(inside, group.group_id))
+def _check_assigned(context: NodeContext, group: groups.Group) -> None:
+    check_stable(group_of(context, group.group_id))
 
 
 @per_engine
-def _changed_ms(inside: NodeContext, group_id: str) -> int:
-    events = inside.broker.groups.events.after(0, group_id)
+def _changed_ms(context: NodeContext, group_id: str) -> int:
+    events = context.broker.groups.events.after(0, group_id)
     return events[-1].time_ms if events else 0
 
 
@@ -265,50 +268,50 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 
 @per_engine
-def _readers(inside: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
+def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]:
     """Count the connected members of this broker's groups that have these client ids and partitions."""
-    readers, clients = Counter[Reading](), {key[0] for key in keys}
-    for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
+    readers, clients = Counter[PartitionReader](), {key[0] for key in keys}
+    for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
-            for each in (yield from inside.run(groups.describe_group(group.group_id, [group.type_name]))).members:
-                if inside.singleton(MemberTracker).is_connected((group.group_id, each.member_id)):
+            for each in (yield from context.run(groups.describe_group(group.group_id, [group.type_name]))).members:
+                if context.singleton(MemberTracker).is_connected((group.group_id, each.member_id)):
                     held = [partition for partition in each.partitions if (each.client_id, partition) in keys]
-                    readers.update(Reading(each.client_id, partition, group.group_id) for partition in held)
+                    readers.update(PartitionReader(each.client_id, partition, group.group_id) for partition in held)
     return readers
 
 
 # -- a lag --
 
 
-async def _check_lag(order: ControlCall, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
+async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
     if topic is None:
-        topics = set[str]().union(*await order.run_on_brokers(former_topics, group_id))
-        topics |= await on_coordinator(order, group_id, _topics_read)
+        topics = set[str]().union(*await call.run_on_brokers(former_topics, group_id))
+        topics |= await on_coordinator(call, group_id, _topics_read)
     else:
         topics = {topic}
-    if partitions := await _partitions_anywhere(order, topics):
-        return await on_coordinator(order, group_id, _lag, allowed, partitions)
-    await on_coordinator(order, group_id, _topics_read)  # report a missing group rather than a missing topic
+    if partitions := await _partitions_anywhere(call, topics):
+        return await on_coordinator(call, group_id, _lag, allowed, partitions)
+    await on_coordinator(call, group_id, _topics_read)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
     raise NotYet(lack if topic is None else f"topic {topic} does not exist")
 
 
-def _topics_read(inside: NodeContext, group_id: str) -> Work[set[str]]:
+def _topics_read(context: NodeContext, group_id: str) -> Work[set[str]]:
     """Return the topics in which a group has offsets, or to which its members subscribe."""
-    kind = yield from _group_type(inside, group_id)
-    committed = yield from inside.run(groups.committed_offsets(group_id, kind))
-    return {name for name, _ in (*committed, *(yield from _subscribed(inside, group_id)))}
+    kind = yield from _group_type(context, group_id)
+    committed = yield from context.run(groups.committed_offsets(group_id, kind))
+    return {name for name, _ in (*committed, *(yield from _subscribed(context, group_id)))}
 
 
-def _lag(inside: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
-    kind = yield from _group_type(inside, group_id)
+def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
+    kind = yield from _group_type(context, group_id)
     # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
-    committed = yield from inside.run(groups.committed_offsets(group_id, kind))
-    lags = yield from inside.run(lags_of(sorted(partitions), committed, allowed + _COUNTED_MAX))
+    committed = yield from context.run(groups.committed_offsets(group_id, kind))
+    lags = yield from context.run(lags_of(sorted(partitions), committed, allowed + _COUNTED_MAX))
     if kind == groups.SHARE:
         # Share consumers also acknowledge records beyond the start offset, so use the coordinator's own lag. That lag
         # ends at the high watermark, which may have advanced since the first read, so read it again.
-        later = yield from inside.run(groups.committed_offsets(group_id, kind))
+        later = yield from context.run(groups.committed_offsets(group_id, kind))
         for partition in lags.keys() & committed.keys() & later.keys():
             if (first := committed[partition].lag) is not None and (second := later[partition].lag) is not None:
                 lag, left = lags[partition], max(first, second)
@@ -326,9 +329,9 @@ def _lag(inside: NodeContext, group_id: str, allowed: int, partitions: set[Topic
     return shown
 
 
-def _partitions(inside: NodeContext, topic: str) -> Work[list[TopicPartition]]:
+def _partitions(context: NodeContext, topic: str) -> Work[list[TopicPartition]]:
     try:
-        return list((yield from inside.run(partitions_of([topic]))))
+        return list((yield from context.run(partitions_of([topic]))))
     except NoSuchPartition as error:
         raise NotYet(error.message) from None
 
@@ -344,36 +347,36 @@ class _Counted(NamedTuple):
     records: int = 0
 
 
-async def _wait_for_records(order: ControlCall, topic: str, count: int) -> dict[str, Any]:
+async def _wait_for_records(call: ControlCall, topic: str, count: int) -> dict[str, Any]:
     counted = _Counted()
 
     async def attempt() -> dict[str, Any]:
         nonlocal counted
-        counted = await order.run_on_any_broker(_count, topic, counted)
+        counted = await call.run_on_any_broker(_count, topic, counted)
         shown = {"topic": topic, "records": counted.records}
         if counted.records < count:
             reason = f"topic {topic} has {counted.records} of {count} committed records"
-            if blocked := await order.run_on_any_broker(_with_open_transactions, list(counted.positions)):
+            if blocked := await call.run_on_any_broker(_with_open_transactions, list(counted.positions)):
                 reason += f"; an open transaction holds back records in {partition_names(blocked)}"
             raise NotYet(reason, shown)
         return shown
 
-    return await order.retry(attempt)
+    return await call.retry(attempt)
 
 
-def _count(inside: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
-    partitions = yield from _partitions(inside, topic)
-    topic_id = (yield from inside.run(find_topic(topic))).topic_id
+def _count(context: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
+    partitions = yield from _partitions(context, topic)
+    topic_id = (yield from context.run(find_topic(topic))).topic_id
     if topic_id != before.topic_id:
         before = _Counted()
-    reader = yield from inside.run(
+    reader = yield from context.run(
         committed_reader({partition: before.positions.get(partition, 0) for partition in partitions})
     )
-    count = yield from inside.run(count_records(reader))
+    count = yield from context.run(count_records(reader))
     return _Counted(topic_id, reader.positions, before.records + count)
 
 
-def _with_open_transactions(inside: NodeContext, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
-    watermarks = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))
-    stable = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
+def _with_open_transactions(context: NodeContext, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
+    watermarks = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))
+    stable = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
     return [partition for partition in partitions if stable[partition].offset < watermarks[partition].offset]

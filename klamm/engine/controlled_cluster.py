@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
-LACKING: Final = {
+UNSUPPORTED: Final = {
     "advance": "its clock is the real one",
     "snapshot": "its state cannot be put back",
     "restore": "its state cannot be put back",
@@ -47,31 +47,31 @@ class ControlledKafka(ControlledCluster):
     def __init__(self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool) -> None:
         super().__init__(nodes, clock)
         self.kafka_nodes, self.is_encrypted, self.has_users = nodes, is_encrypted, has_users
-        self.fronts = [node.front for node in nodes if node.front is not None]
+        self.fault_proxies = [node.fault_proxy for node in nodes if node.fault_proxy is not None]
         self.began_ms = 0
         self.settling = asyncio.Lock()
         for node in nodes:
             node.controlled = self
 
     def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        if name in LACKING:
-            raise ControlError(NOT_OFFERED, f"{name} is not offered with Kafka: {LACKING[name]}")
+        if name in UNSUPPORTED:
+            raise ControlError(NOT_OFFERED, f"{name} is not offered with Kafka: {UNSUPPORTED[name]}")
         if name == "fault" and self.is_encrypted:
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
         return reset if name == "reset" else function
 
-    def order(self, timeout_s: float) -> ControlCall:
-        return _KafkaOrder(self, timeout_s)
+    def new_call(self, timeout_s: float) -> ControlCall:
+        return _KafkaCall(self, timeout_s)
 
     async def begin(self) -> None:
-        order = self.order(_BEGIN_S)
-        await watch_consumers(order)
-        await begin_report(order)
-        await remember(order, has_users=self.has_users)
+        call = self.new_call(_BEGIN_S)
+        await watch_consumers(call)
+        await begin_report(call)
+        await remember(call, has_users=self.has_users)
         self.began_ms = self.clock.time_ms()
 
 
-class _KafkaOrder(ControlCall):
+class _KafkaCall(ControlCall):
     cluster: ControlledKafka
 
     async def wait_for_metadata(self) -> None:
@@ -90,11 +90,11 @@ class _KafkaOrder(ControlCall):
         """Do nothing: no foreign broker can join, because it lacks the nodes' secret."""
 
 
-def _mark(inside: NodeContext, rate: float | None) -> Work[None]:
-    return inside.run(quotas.alter_quotas(_MARK, {_RATE: rate}))
+def _mark(context: NodeContext, rate: float | None) -> Work[None]:
+    return context.run(quotas.alter_quotas(_MARK, {_RATE: rate}))
 
 
-def _check_mark(inside: NodeContext, rate: float | None) -> Work[None]:
-    entries = yield from inside.run(quotas.list_quotas(_MARK))
+def _check_mark(context: NodeContext, rate: float | None) -> Work[None]:
+    entries = yield from context.run(quotas.list_quotas(_MARK))
     if next((values.get(_RATE) for _, values in entries), None) != rate:
         raise NotYet("a broker lacks the latest metadata")

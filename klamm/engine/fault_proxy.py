@@ -7,9 +7,9 @@ from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
-from klamm.control.fetches import Reading
-from klamm.control.member_tracker import OF_MEMBERS, MemberKey
-from klamm.control.report import Row, failure_row
+from klamm.control.fetches import PartitionReader
+from klamm.control.member_tracker import MEMBER_APIS, MemberKey
+from klamm.control.report import ReportRow, failure_row
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
 from klamm.kproto import apis
@@ -58,7 +58,7 @@ class FaultProxy:
             (DEFAULT_HOST, port), (DEFAULT_HOST, broker_port), network=network, clock=clock, watcher=self,
             faults=self._faults, names=names,
         )  # fmt: skip
-        self.failures: deque[Row] = deque(maxlen=_KEPT)
+        self.failures: deque[ReportRow] = deque(maxlen=_KEPT)
         self.assigned_ms: dict[str, int] = {}
         """Group id -> the last time that a member received an assignment."""
         self.generations: dict[str, int] = {}
@@ -98,10 +98,10 @@ class FaultProxy:
     def is_connected(self, member: MemberKey) -> bool:
         return member in self._members
 
-    def fetched_since(self, time_ms: int) -> Counter[Reading]:
+    def fetched_since(self, time_ms: int) -> Counter[PartitionReader]:
         """Count the open connections that have fetched each partition."""
         return Counter(
-            Reading(client_id, partition, self.consumers.groups.get(link_id))
+            PartitionReader(client_id, partition, self.consumers.groups.get(link_id))
             for link_id, (client_id, partitions, at_ms) in self._fetches.items()
             if at_ms >= time_ms
             for partition in partitions
@@ -147,7 +147,7 @@ class FaultProxy:
                 self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
             if has_errors(response):
                 self._note_failure(link, exchange, response)
-            elif exchange.api_key in OF_MEMBERS:
+            elif exchange.api_key in MEMBER_APIS:
                 self._note_member(link, exchange.api_key, exchange.request(), response)
             elif exchange.api_key == apis.SHARE_FETCH:
                 request: Any = exchange.request()

@@ -18,12 +18,12 @@ from klamm.engine.process import JVM_OPTIONS, KafkaProcess, answers_api_versions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.node import NodeInfo
-from klamm.launch.runner import NodeEnded
+from klamm.launch.runner import NodeExited
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
-    from klamm.control.report import Row
+    from klamm.control.report import ReportRow
     from klamm.engine.controlled_cluster import ControlledKafka
     from klamm.engine.machine import Machine
     from klamm.engine.plan import KafkaPlan
@@ -88,7 +88,7 @@ class _Process(KafkaProcess):
 class KafkaNode:
     """One Kafka node. Set `machine` before starting it.
 
-    `front` is its fault proxy, or None for a controller. The proxy accepts clients once the node `is_open`.
+    `fault_proxy` is its fault proxy, or None for a controller. The proxy accepts clients once the node `is_open`.
     """
 
     machine: Machine
@@ -97,7 +97,7 @@ class KafkaNode:
     def __init__(self, planned: KafkaPlan, clock: Clock, names: TopicNames) -> None:
         self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False
         local, port = planned.local, planned.proxy_port
-        self.front = FaultProxy(local.node_id, port, planned.client_port, clock, names) if port else None
+        self.fault_proxy = FaultProxy(local.node_id, port, planned.client_port, clock, names) if port else None
         address = f"{DEFAULT_HOST}:{port}" if port else local.address
         self.serving = NodeInfo(local.node_id, 0, address, local.roles, planned.cluster_id, {})
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -114,7 +114,7 @@ class KafkaNode:
             while not await in_thread(process.check_start):
                 await asyncio.sleep(_POLL_S)
         except RuntimeError as error:
-            raise NodeEnded(str(error)) from None
+            raise NodeExited(str(error)) from None
         self.serving, self.is_ready = self.serving._replace(pid=process.pid), True
         self._watching = spawn(self._watch(process), f"end {process.name}")
         if self.is_open:
@@ -123,8 +123,8 @@ class KafkaNode:
     async def open(self) -> None:
         """Start the proxy, so that clients can connect."""
         self.is_open = True
-        if self.front is not None:
-            await self.front.proxy.start()
+        if self.fault_proxy is not None:
+            await self.fault_proxy.proxy.start()
 
     async def _watch(self, process: _Process) -> None:
         try:
@@ -157,8 +157,8 @@ class KafkaNode:
         if self._process is not None:
             with contextlib.suppress(RuntimeError):  # its container is gone
                 await in_thread(self._process.kill)
-        if self.front is not None:
-            await self.front.proxy.stop()
+        if self.fault_proxy is not None:
+            await self.fault_proxy.proxy.stop()
         if not self.ended.done():
             self.ended.set_result("")
 
@@ -167,7 +167,7 @@ class KafkaNode:
         if self._watching is not None:
             self._watching.cancel()
 
-    def warnings(self) -> list[Row]:
+    def warnings(self) -> list[ReportRow]:
         """Return the latest warnings in the node's log file. The node need not be running."""
         node_id, text = self.serving.node_id, self._process.log_tail(_WARNINGS_BYTES) if self._process else ""
         return [

@@ -18,7 +18,7 @@ from klamm.client.blocking import Client
 from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
 from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.fetches import Reading
+from klamm.control.fetches import PartitionReader
 from klamm.control.leaders import Placement
 from klamm.control.node_context import CLIENT_ID
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -38,7 +38,7 @@ from klamm.system import real_time
 
 if TYPE_CHECKING:
     from klamm.control.consumers import ConsumerNotes
-    from klamm.control.report import Row
+    from klamm.control.report import ReportRow
     from klamm.engine.fault_proxy import FaultProxy
     from klamm.engine.node import KafkaNode
     from klamm.faults.rules import Rule
@@ -73,9 +73,9 @@ class KafkaNodeContext:
         self._client: Client | None = None
 
     @property
-    def _front(self) -> FaultProxy:
-        assert self._node.front is not None
-        return self._node.front
+    def _fault_proxy(self) -> FaultProxy:
+        assert self._node.fault_proxy is not None
+        return self._node.fault_proxy
 
     async def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         work, result, running = function(self, *arguments), None, None
@@ -139,7 +139,9 @@ class KafkaNodeContext:
 
     def auto_created_topics(self) -> set[str]:
         """Return the topics that connected clients have requested with automatic creation allowed."""
-        return {name for front in self._cluster.fronts for names in front.auto_created.values() for name in names}
+        return {
+            name for proxy in self._cluster.fault_proxies for names in proxy.auto_created.values() for name in names
+        }
 
     def may_grow(self, own_nodes: list[int]) -> Work[bool]:
         yield
@@ -191,7 +193,7 @@ class KafkaNodeContext:
         return (yield from self.run(_partitions_read(group, names)))
 
     def epoch(self, group: groups.Group) -> int:
-        return self._front.generations.get(group.group_id, 0) if group.epoch is None else group.epoch
+        return self._fault_proxy.generations.get(group.group_id, 0) if group.epoch is None else group.epoch
 
     def check_assigned(self, group: groups.Group) -> None:
         if group.state != "Stable":
@@ -200,7 +202,7 @@ class KafkaNodeContext:
             raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
 
     def changed_ms(self, group_id: str) -> int:
-        return max(front.assigned_ms.get(group_id, 0) for front in self._cluster.fronts)
+        return max(proxy.assigned_ms.get(group_id, 0) for proxy in self._cluster.fault_proxies)
 
     def watch_fetches(self, wait: int, is_on: bool) -> Work[None]:
         """Do nothing: the proxy always tracks fetches."""
@@ -211,29 +213,31 @@ class KafkaNodeContext:
         yield
 
     def consumer_notes(self) -> ConsumerNotes:
-        return self._front.consumers
+        return self._fault_proxy.consumers
 
-    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[Reading]]:
+    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[PartitionReader]]:
         if not self._cluster.is_encrypted:
-            return self._front.fetched_since(time_ms)
+            return self._fault_proxy.fetched_since(time_ms)
         held = yield from self._held(lambda group, member: True)
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
-    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
-        held = yield from self._held(lambda group, member: self._front.is_connected((group.group_id, member.member_id)))
+    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]:
+        held = yield from self._held(
+            lambda group, member: self._fault_proxy.is_connected((group.group_id, member.member_id))
+        )
         return Counter({reading: count for reading, count in held.items() if reading[:2] in keys})
 
-    def _held(self, counts: Callable[[groups.Group, groups.Member], bool]) -> Work[Counter[Reading]]:
+    def _held(self, counts: Callable[[groups.Group, groups.Member], bool]) -> Work[Counter[PartitionReader]]:
         """Count the members that `counts` selects, by client id, partition and group."""
-        held = Counter[Reading]()
+        held = Counter[PartitionReader]()
         for listed in (yield from self.run(groups.list_groups())):
             if listed.type != groups.SHARE and listed.state not in ("Empty", "Dead"):
                 with contextlib.suppress(KafkaError):  # it has been deleted
                     group = yield from self.run(groups.describe_group(listed.group_id, [listed.type]))
                     members = [each for each in group.members if counts(group, each)]
                     held.update(
-                        Reading(each.client_id, partition, group.group_id)
+                        PartitionReader(each.client_id, partition, group.group_id)
                         for each in members
                         for partition in each.partitions
                     )
@@ -241,7 +245,7 @@ class KafkaNodeContext:
 
     def shared(self, group_id: str) -> Work[list[TopicPartition]]:
         if not self._cluster.is_encrypted:
-            return list(self._front.shared.get(group_id, ()))
+            return list(self._fault_proxy.shared.get(group_id, ()))
         held = [partition for member in (yield from self.group(group_id)).members for partition in member.partitions]
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
@@ -255,12 +259,12 @@ class KafkaNodeContext:
     # -- fault rules, the report and the control port --
 
     def install(self, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
-        self._front.replace_rules(active)
+        self._fault_proxy.replace_rules(active)
         yield
         return False
 
     def hold(self, api_keys: Collection[int] | None) -> Work[None]:
-        self._front.hold(api_keys)
+        self._fault_proxy.hold(api_keys)
         yield
 
     def counts(self) -> Work[list[tuple[int, int]]]:
@@ -270,7 +274,7 @@ class KafkaNodeContext:
 
     def look(self, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
         yield
-        return self._front.look(rule_ids)
+        return self._fault_proxy.look(rule_ids)
 
     def watch(self) -> Work[None]:
         yield
@@ -279,10 +283,10 @@ class KafkaNodeContext:
         self._cluster.began_ms = self.clock.time_ms()
         yield
 
-    def seen(self, since_ms: int) -> Work[dict[str, list[Row]]]:
+    def seen(self, since_ms: int) -> Work[dict[str, list[ReportRow]]]:
         yield
         warnings = [row for node in self._cluster.kafka_nodes for row in node.warnings()]
-        seen = {"errors": self._front.failures, "events": [], "warnings": warnings}
+        seen = {"errors": self._fault_proxy.failures, "events": [], "warnings": warnings}
         since_ms = max(since_ms, self._cluster.began_ms)
         return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}
 

@@ -1,4 +1,4 @@
-"""The `reset` control for Kafka, made of admin requests. Its steps follow those of `klamm.control.reset`."""
+"""The `reset` control for Kafka, made of admin requests. Its steps follow those of `klamm.control.rollback.reset`."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
-from klamm.control.baseline import Keep, Kept, kept_kinds, restore_features
+from klamm.control.baseline import Keep, KeptKind, kept_kinds, restore_features
 from klamm.control.call import ControlCall
-from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import NotYet
-from klamm.control.hold import hold_requests, released_at_exit
-from klamm.control.reset import held_for_members
-from klamm.control.seeding import Seed, plant
-from klamm.control.topics import Deleted
+from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.hold import hold_requests, released_at_exit
+from klamm.control.rollback.reset import held_for_members
+from klamm.control.seeding import Seed, create_seed
+from klamm.control.topics import DeletedTopics
 from klamm.engine.node_context import KafkaNodeContext, ask, remove_members
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -61,59 +61,59 @@ class _Baseline:
     """Whether the cluster has the SCRAM users of `secure`. Their passwords are known, so a reset can recreate them."""
 
 
-async def remember(order: ControlCall, *, has_users: bool) -> None:
+async def remember(call: ControlCall, *, has_users: bool) -> None:
     """Create the SCRAM users of `secure`, and remember the cluster's state at startup."""
-    baseline = order.cluster.singleton(_Baseline)
+    baseline = call.cluster.singleton(_Baseline)
     baseline.has_users = has_users
     if has_users:
-        await _run(order, _create_users)
-        await order.wait_for_metadata()
-    baseline.state = await _run(order, _state)
-    baseline.features = await order.retry(lambda: order.brokers[0].call(KafkaNodeContext.feature_levels, ()))
+        await _run(call, _create_users)
+        await call.wait_for_metadata()
+    baseline.state = await _run(call, _state)
+    baseline.features = await call.retry(lambda: call.brokers[0].call(KafkaNodeContext.feature_levels, ()))
 
 
-async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
-    cluster = order.cluster
+async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
+    cluster = call.cluster
     baseline, seed = cluster.singleton(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
     expelled: dict[str, int] = {}
-    async with released_at_exit(order):
-        await hold_requests(order, None)
+    async with released_at_exit(call):
+        await hold_requests(call, None)
         for forget in list(cluster.on_reset.values()):
-            await forget(order)
-        await order.wait_for_metadata()
+            await forget(call)
+        await call.wait_for_metadata()
         if "settings" not in kept_kinds(keep):
-            await order.retry(lambda: order.run_on_any_broker(restore_features, baseline.features))
-        await _run(order, partial(_restore, baseline, kept_kinds(keep)))
-        await _run(order, partial(_abort_transactions, aborted))
-        awaited = await order.retry(lambda: order.brokers[0].call(_awaited_topics, ()))
-        await _run(order, partial(_delete_topics, deleted_topics))
-        cluster.singleton(Deleted).names.update(deleted_topics)
-        await order.wait_for_metadata()
+            await call.retry(lambda: call.run_on_any_broker(restore_features, baseline.features))
+        await _run(call, partial(_restore, baseline, kept_kinds(keep)))
+        await _run(call, partial(_abort_transactions, aborted))
+        awaited = await call.retry(lambda: call.brokers[0].call(_awaited_topics, ()))
+        await _run(call, partial(_delete_topics, deleted_topics))
+        cluster.singleton(DeletedTopics).names.update(deleted_topics)
+        await call.wait_for_metadata()
         if seed.topics:
-            await plant(Seed(seed.topics), order)
+            await create_seed(Seed(seed.topics), call)
         if again := {name: count for name, count in awaited.items() if name not in {t.name for t in seed.topics}}:
-            await _run(order, partial(_create_topics, again))
-            await order.wait_for_metadata()
-        await _run(order, partial(_dissolve_groups, expelled))
-        await hold_requests(order, held_for_members(seed))
+            await _run(call, partial(_create_topics, again))
+            await call.wait_for_metadata()
+        await _run(call, partial(_dissolve_groups, expelled))
+        await hold_requests(call, held_for_members(seed))
         # As with klamm, a member that has not rejoined by this deadline is assumed to be gone or not polling.
         deadline_ms = cluster.clock.monotonic_ms() + _REJOIN_MS
-        await _run(order, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
-        await _run(order, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
+        await _run(call, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
+        await _run(call, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
         if seed.records:
-            await plant(seed._replace(topics=()), order)
-    return report_deletion(order, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
+            await create_seed(seed._replace(topics=()), call)
+    return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
 
 
-async def _run(order: ControlCall, operation: Any) -> Any:
+async def _run(call: ControlCall, operation: Any) -> Any:
     """Run `operation()` on a broker, retry it after retriable errors, and return its result."""
-    return await order.retry(lambda: order.run_on_any_broker(_result, operation()))
+    return await call.retry(lambda: call.run_on_any_broker(_result, operation()))
 
 
-def _result(inside: NodeContext, operation: Operation[Any]) -> Work[Any]:
-    return inside.run(operation)
+def _result(context: NodeContext, operation: Operation[Any]) -> Work[Any]:
+    return context.run(operation)
 
 
 def _if_on(operation: Operation[Any]) -> Operation[Any]:
@@ -148,7 +148,7 @@ def _state() -> Operation[_State]:
     )
 
 
-def _restore(baseline: _Baseline, keep: Collection[Kept]) -> Operation[None]:
+def _restore(baseline: _Baseline, keep: Collection[KeptKind]) -> Operation[None]:
     current = yield from _state()
     wanted = baseline.state._replace(**{name: getattr(current, name) for kind in keep for name in _PARTS[kind]})
     for resource in {*current.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
@@ -203,20 +203,20 @@ def _delete_topics(deleted: set[str]) -> Operation[None]:
         yield from topics.delete_topics(names, if_exists=True)
 
 
-def _awaited_topics(outside: KafkaNodeContext) -> Work[dict[str, int]]:
+def _awaited_topics(context: KafkaNodeContext) -> Work[dict[str, int]]:
     """Return the partition counts of the topics that connected consumers would auto-create again at once.
 
     Kafka's first Metadata response would lack such a topic, and aiokafka would then stay without partitions. So the
     reset creates these topics itself. klamm's broker achieves the same by creating them before it responds.
     """
-    node_id, name = str(outside.node_id), "auto.create.topics.enable"
-    settings = (yield from outside.run(configs.describe_configs(configs.BROKER, [node_id])))[node_id]
-    requested, counts = outside.auto_created_topics(), dict[str, int]()
+    node_id, name = str(context.node_id), "auto.create.topics.enable"
+    settings = (yield from context.run(configs.describe_configs(configs.BROKER, [node_id])))[node_id]
+    requested, counts = context.auto_created_topics(), dict[str, int]()
     if not requested or not any(row.name == name and row.value == "true" for row in settings):
         return counts
-    for listed in (yield from outside.run(groups.list_groups())):
+    for listed in (yield from context.run(groups.list_groups())):
         with _unless_gone_or_in_use():
-            for topic, index in (yield from outside.subscribed(listed.group_id)):
+            for topic, index in (yield from context.subscribed(listed.group_id)):
                 if topic in requested:
                     counts[topic] = max(counts.get(topic, 0), index + 1)
     return counts

@@ -12,7 +12,7 @@ from typing import Final
 
 from klamm.control.errors import ControlError
 from klamm.control.faults import adopt
-from klamm.control.seeding import plant
+from klamm.control.seeding import create_seed
 from klamm.engine.choice import AUTO, CONTAINERS, JARS, KafkaChoice
 from klamm.engine.container import Container, engine_is_missing
 from klamm.engine.controlled_cluster import ControlledKafka
@@ -23,7 +23,7 @@ from klamm.engine.plan import plan_kafka
 from klamm.engine.releases import version_of
 from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.release import KAFKA_VERSION
-from klamm.launch.initial_topics import declared
+from klamm.launch.initial_topics import initial_seed
 from klamm.launch.ports import Ports
 from klamm.launch.runner import Runner
 from klamm.launch.spec import ClusterSpec
@@ -67,7 +67,7 @@ class KafkaRunner(Runner):
 
     def __init__(self, spec: ClusterSpec, choice: KafkaChoice, ports: Ports, directory: str) -> None:
         self._spec, self._choice, self._directory = spec, choice, Path(directory).resolve()
-        self._seed = declared(spec, {}) if spec.topics or spec.seed is not None else None
+        self._seed = initial_seed(spec, {}) if spec.topics or spec.seed is not None else None
         self._clock, self._hidden = SystemClock(asyncio.get_running_loop()), Ports()
         try:
             plan, planned = plan_kafka(spec, ports, self._hidden, self._directory)
@@ -88,16 +88,16 @@ class KafkaRunner(Runner):
         )
         cluster = ControlledKafka(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
         await super().start()
-        self.controlled, cluster.seed, order = cluster, self._seed, cluster.order(_SEEDING_S)
+        self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(_SEEDING_S)
         try:
-            await order.wait_for_metadata()
+            await call.wait_for_metadata()
             await cluster.begin()
             if self._seed is not None:
-                await plant(self._seed, order)
+                await create_seed(self._seed, call)
         except ControlError as error:
             raise ValueError(error.message) from None
         except TimeoutError:
-            raise ValueError(f"Kafka is not ready: {order.missing and order.missing.reason}") from None
+            raise ValueError(f"Kafka is not ready: {call.missing and call.missing.reason}") from None
         if self._spec.faults:
             await adopt(cluster, self._spec.faults)
         for node in self._kafka_nodes:

@@ -26,7 +26,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInfo, NodeInProcess, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
-from klamm.launch.runner import NodeEnded, Runner, run_main, serve
+from klamm.launch.runner import NodeExited, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import Property
@@ -81,7 +81,7 @@ class NodeProcess:
         await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs}))
         if not self.is_ready:
             message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
-            raise NodeEnded(message, "\n".join(self._output))
+            raise NodeExited(message, "\n".join(self._output))
 
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         if self.process is None or not self.is_ready:

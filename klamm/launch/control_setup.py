@@ -44,7 +44,7 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
 
         await adopt(cluster, plan.spec.faults)
     if plan.seed is not None:
-        await _plant(cluster, plan.seed)
+        await _create_seed(cluster, plan.seed)
     cluster.holds_restarted = has_controls
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and "broker" in node.serving.roles)
@@ -59,20 +59,20 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
         node.plan = node.plan._replace(faults=(), awaits_rules="broker" in node.serving.roles)
 
 
-async def _plant(cluster: ControlledCluster, seed: Seed) -> None:
-    from klamm.control.seeding import plant
+async def _create_seed(cluster: ControlledCluster, seed: Seed) -> None:
+    from klamm.control.seeding import create_seed
 
-    cluster.seed, order = seed, cluster.order(_SEEDING_S)
-    if not any("broker" in node.serving.roles for node in order.running):
+    cluster.seed, call = seed, cluster.new_call(_SEEDING_S)
+    if not any("broker" in node.serving.roles for node in call.running):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
     try:
-        await plant(seed, order)
-        await order.run_on_brokers(admit_clients)
+        await create_seed(seed, call)
+        await call.run_on_brokers(admit_clients)
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:
-        raise ValueError(f"after {_SEEDING_S:g} s: {order.missing and order.missing.reason}") from None
+        raise ValueError(f"after {_SEEDING_S:g} s: {call.missing and call.missing.reason}") from None
 
 
 async def open_port(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
 
-def declared(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
+def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
     """Return the cluster's seed. Raises ValueError or OSError.
 
     If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.

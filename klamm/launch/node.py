@@ -65,7 +65,7 @@ class NodeInProcess:
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
-        self._inside: NodeContext | None = None
+        self._context: NodeContext | None = None
 
     async def start(self) -> None:
         """Start the node, and wait until it serves. Raises one of `runner.START_ERRORS`."""
@@ -171,11 +171,11 @@ class NodeInProcess:
 
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         if self.is_ready:
-            if self._inside is None:
+            if self._context is None:
                 from klamm.control.node_context import NodeContext
 
-                self._inside = NodeContext(self.node.broker, self._services)
-            return await result_unless_ended(self._inside.execute(function, arguments).future(), self)
+                self._context = NodeContext(self.node.broker, self._services)
+            return await result_unless_ended(self._context.execute(function, arguments).future(), self)
         raise not_running(self)
 
     async def leave(self) -> None:
@@ -199,9 +199,9 @@ class NodeInProcess:
         """Begin to stop or halt the node. A second call does nothing, for example if the node fails while it stops."""
         if node is self.node and self.is_ready:
             self.is_ready = False
-            if self._inside is not None:
-                self._inside.close()
-                self._inside = None
+            if self._context is not None:
+                self._context.close()
+                self._context = None
             failure = node.failed.result() if node.failed.done() else ""
             if is_clean and not failure:
                 ending = node.stop(awaits_successor=not self._stops_with_others)

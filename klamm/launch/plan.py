@@ -86,7 +86,7 @@ class NodePlan(NamedTuple):
         """Load the node's configuration from all sources. Raises ConfigError or OSError."""
         properties = _read_properties(self.config_file) if self.properties is None else self.properties
         environ, overrides = dict(self.environ), dict(self.overrides)
-        texts = _texts(properties, environ, overrides)
+        texts = _user_settings(properties, environ, overrides)
         if texts.get("config.providers", "").strip():
             from klamm.launch.settings_sources import resolve_providers
 
@@ -156,9 +156,9 @@ def plan_cluster(
     )
     seed = None
     if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
-        from klamm.launch.initial_topics import declared
+        from klamm.launch.initial_topics import initial_seed
 
-        seed, common = declared(spec, environ), common._replace(holds_clients=True)
+        seed, common = initial_seed(spec, environ), common._replace(holds_clients=True)
     if spec.brokers is None:
         return _plan_single(spec, common, held)._replace(seed=seed)
     if held is not None:
@@ -190,7 +190,7 @@ def nodes_in(directory: str) -> list[str]:
 
 
 def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> ClusterPlan:
-    texts = _texts(node.properties or (), node.environ, node.overrides)
+    texts = _user_settings(node.properties or (), node.environ, node.overrides)
     has_log_dirs = bool(texts.keys() & {"log.dirs", "log.dir"})
     log_dir = None if spec.memory else spec.data_dir or (None if has_log_dirs else DEFAULT_DATA_DIR)
     if log_dir is not None and (names := nodes_in(log_dir)):
@@ -227,7 +227,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
     from klamm.launch.services import plan_services
     from klamm.server.config.sources.local_cluster import node_ids, refuse_reserved
 
-    refuse_reserved(_texts(common.properties or (), common.environ, common.overrides))
+    refuse_reserved(_user_settings(common.properties or (), common.environ, common.overrides))
     ids = node_ids(spec.brokers or 1, spec.controllers)
     brokers = [node_id for node_id, is_broker, _ in ids if is_broker]
     controllers = [node_id for node_id, _, is_controller in ids if is_controller]
@@ -367,7 +367,7 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
     from klamm.presets.preset import parse_kinds, preset
 
     chosen = preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
-    user_settings = _texts(node.properties or (), node.environ, {})
+    user_settings = _user_settings(node.properties or (), node.environ, {})
     replaced = {name for name, text in chosen.settings.items() if user_settings.get(name, text).strip() != text}
     if names := sorted(replaced - {"listeners", *node.overrides}):
         log.warning("--secure replaces %s from the settings file or the variables; --override wins", ", ".join(names))
@@ -400,7 +400,10 @@ def _protected(
     """
     from klamm.server.security.node_secret import for_quorum, secret_from
 
-    secret, user_settings = secret_from(plan.environ), _texts(plan.properties or (), plan.environ, plan.overrides)
+    secret, user_settings = (
+        secret_from(plan.environ),
+        _user_settings(plan.properties or (), plan.environ, plan.overrides),
+    )
     if preset is None:
         return plan._replace(overrides={**plan.overrides, **for_quorum(secret, user_settings)})
     from klamm.presets.preset import with_node_listeners
@@ -420,7 +423,9 @@ def _read_properties(path: str) -> list[Property]:
     return read_properties(path)
 
 
-def _texts(properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:
+def _user_settings(
+    properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]
+) -> dict[str, str]:
     """Return all settings that the user has given, unparsed."""
     texts = {entry.name: entry.value for entry in properties}
     return texts | {variable.name: variable.value for variable in settings_from(environ)} | dict(overrides)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _LEAVE_TIMEOUT_S: Final = 10.0
 
 
-class NodeEnded(Exception):
+class NodeExited(Exception):
     """A node exited before the cluster was ready. `output` has the last lines of its log."""
 
     def __init__(self, message: str, output: str = "") -> None:
@@ -34,7 +34,7 @@ class NodeEnded(Exception):
 
 
 START_ERRORS: Final = (
-    ValueError, LogDirError, StorageError, InvalidMetaProperties, ProtocolError, KafkaError, OSError, NodeEnded
+    ValueError, LogDirError, StorageError, InvalidMetaProperties, ProtocolError, KafkaError, OSError, NodeExited
 )  # fmt: skip
 """The exceptions with which planning or startup reports a user's error. `error_text` formats them."""
 
@@ -105,7 +105,7 @@ class Runner:
                         start.result()
                 for node, start in zip(self.nodes, starts, strict=True):
                     if start.done() and node.ended.done():  # the other nodes might wait for it forever
-                        raise NodeEnded(node.ended.result() or f"node-{node.plan.node_id} was stopped")
+                        raise NodeExited(node.ended.result() or f"node-{node.plan.node_id} was stopped")
         finally:
             for start in starts:
                 start.cancel()
@@ -222,7 +222,7 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
     finally:
         await runner.stop()
     if failure := node.ended.result():
-        raise NodeEnded(failure)
+        raise NodeExited(failure)
     return 0
 
 

@@ -55,38 +55,38 @@ class ServiceRow(NamedTuple):
     home: str = ""
 
 
-def _new_registry(surroundings: ServiceContext) -> HttpService:
+def _new_registry(context: ServiceContext) -> HttpService:
     from klamm.registry.service import RegistryService
 
-    return RegistryService(surroundings.broker, surroundings.network, surroundings.registries, surroundings.own_headers)
+    return RegistryService(context.broker, context.network, context.registries, context.own_headers)
 
 
-def _new_rest(surroundings: ServiceContext) -> HttpService:
+def _new_rest(context: ServiceContext) -> HttpService:
     from klamm.rest.service import RestService
 
-    registry = surroundings.services.get("registry")
-    return RestService(surroundings.broker, surroundings.network, None if registry is None else registry.respond)
+    registry = context.services.get("registry")
+    return RestService(context.broker, context.network, None if registry is None else registry.respond)
 
 
-def _new_metrics(surroundings: ServiceContext) -> HttpService:
+def _new_metrics(context: ServiceContext) -> HttpService:
     from klamm.metrics.service import MetricsService
 
-    return MetricsService(surroundings.broker, surroundings.services)
+    return MetricsService(context.broker, context.services)
 
 
-def _new_console(surroundings: ServiceContext) -> HttpService:
+def _new_console(context: ServiceContext) -> HttpService:
     from klamm.console.service import PASSWORD_VARIABLE, ConsoleService
 
     return ConsoleService(
-        surroundings.broker,
-        surroundings.network,
-        surroundings.services.get("registry"),
-        surroundings.consoles,
-        sites=surroundings.sites,
-        is_remote=surroundings.is_console_remote,
-        password=surroundings.environ.get(PASSWORD_VARIABLE, ""),
-        asks_users=surroundings.access is not None and surroundings.access.asks_users,
-        own_headers=surroundings.own_headers,
+        context.broker,
+        context.network,
+        context.services.get("registry"),
+        context.consoles,
+        sites=context.sites,
+        is_remote=context.is_console_remote,
+        password=context.environ.get(PASSWORD_VARIABLE, ""),
+        asks_users=context.access is not None and context.access.asks_users,
+        own_headers=context.own_headers,
     )
 
 
@@ -122,12 +122,12 @@ class HttpServices:
         plan, services = self._plan, self.running
         access, to_peers = _protected(broker, network, plan.environ)
         sites = Sites(plan.http_origins, plan.http_hosts)
-        surroundings = ServiceContext(
+        context = ServiceContext(
             broker, to_peers, {}, self._registries, self._consoles, plan.console_remote, access, sites, plan.environ
         )
         for row in SERVICES:
             if row.name in self._ports or SHARED in self._ports:
-                services[row.name] = row.new(surroundings._replace(services=dict(services)))
+                services[row.name] = row.new(context._replace(services=dict(services)))
         ports = []
         for name, port in self._ports.items():
             names = [each for each in services if each not in self._ports] if name == SHARED else [name]

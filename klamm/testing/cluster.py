@@ -59,15 +59,15 @@ class ClusterNode:
         ```
     """
 
-    def __init__(self, background: ClusterThread | ClusterProcess, node: NodeStatus) -> None:
+    def __init__(self, host: ClusterThread | ClusterProcess, node: NodeStatus) -> None:
         self.node_id = node.serving.node_id
         self.roles = tuple(node.plan.roles)
         """The node's roles: "broker", "controller", or both."""
-        self._background, self._owner = background, os.getpid()
+        self._host, self._owner = host, os.getpid()
 
     @property
     def _node(self) -> NodeStatus:
-        return self._background.nodes()[self.node_id]
+        return self._host.nodes()[self.node_id]
 
     @overridable
     def bootstrap_servers(self) -> str:
@@ -108,8 +108,8 @@ class ClusterNode:
     def start(self) -> None:
         """Start the node after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
         self._check(is_running=False)
-        with _real_files(self._background):
-            self._background.start_node(self.node_id)
+        with _real_files(self._host):
+            self._host.start_node(self.node_id)
 
     def stop(self) -> None:
         """Stop the node cleanly, like SIGTERM: other brokers take over first.
@@ -117,13 +117,13 @@ class ClusterNode:
         Raises ClusterError if it is not running.
         """
         self._check(is_running=True)
-        with _real_files(self._background):
-            self._background.stop_node(self.node_id)
+        with _real_files(self._host):
+            self._host.stop_node(self.node_id)
 
     def kill(self) -> None:
         """Stop the node immediately, like SIGKILL. Raises ClusterError if it is not running."""
         self._check(is_running=True)
-        self._background.kill_node(self.node_id)
+        self._host.kill_node(self.node_id)
 
     def restart(self) -> None:
         """Stop the node cleanly, and start it again."""
@@ -216,12 +216,12 @@ class Cluster(Controls):
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
-        self._background: ClusterThread | ClusterProcess | None = None
+        self._host: ClusterThread | ClusterProcess | None = None
         self._owner = 0
         """The id of the process that started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
 
-    def _needs_host(self) -> bool:
+    def _needs_child_process(self) -> bool:
         """Return whether the cluster must run in a child process.
 
         Raises ClusterError if `process=False` forbids that.
@@ -246,9 +246,9 @@ class Cluster(Controls):
         return False
 
     def _running(self) -> ClusterThread | ClusterProcess:
-        if self._background is None:
+        if self._host is None:
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
-        return self._background
+        return self._host
 
     @overridable
     def engine(self) -> str:
@@ -323,7 +323,7 @@ class Cluster(Controls):
 
     def start(self) -> Self:
         """Start all nodes and wait until they serve. Does nothing if the cluster is running."""
-        if self._background is None:
+        if self._host is None:
             if self._kafka is not None:
                 from klamm.engine.choice import not_offered
 
@@ -333,16 +333,16 @@ class Cluster(Controls):
             when_imported(fake_files.PATCHER_MODULE, fake_files.prepare)
             when_imported("time_machine", real_time.bypass_python)
             runner_class: type[ClusterThread | ClusterProcess] = ClusterThread
-            if self._needs_host():
+            if self._needs_child_process():
                 from klamm.testing.cluster_process import ClusterProcess
 
                 runner_class = ClusterProcess
             with fake_files.paused():
-                background = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
-            self._background = background
+                host = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
+            self._host = host
             self._owner = os.getpid()
-            _RUNNING[background] = self._owner
-            self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
+            _RUNNING[host] = self._owner
+            self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
             for watcher in testing.watchers:
                 watcher.started(self)
         return self
@@ -353,14 +353,14 @@ class Cluster(Controls):
         Calling it again does nothing, and so does calling it in a forked child.
         """
         try:
-            for watcher in testing.watchers if self._background is not None and os.getpid() == self._owner else ():
+            for watcher in testing.watchers if self._host is not None and os.getpid() == self._owner else ():
                 watcher.stopping(self)
         finally:
-            background, self._background = self._background, None
-            if background is not None and os.getpid() == self._owner:
-                _RUNNING.pop(background, None)
-                with _real_files(background):
-                    background.stop()
+            host, self._host = self._host, None
+            if host is not None and os.getpid() == self._owner:
+                _RUNNING.pop(host, None)
+                with _real_files(host):
+                    host.stop()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -372,7 +372,7 @@ class Cluster(Controls):
 
     async def __aenter__(self) -> Self:
         def start() -> None:
-            was_running = self._background is not None
+            was_running = self._host is not None
             self.start()
             if not was_running:
                 on_cancel(self.stop)  # `__aexit__` will not run, so nothing else would stop it
@@ -455,17 +455,17 @@ class Cluster(Controls):
         raise NoSuchPartition(topic, partition)
 
     def control(self, name: str, /, **arguments: Any) -> Any:
-        background = self._running()
+        host = self._running()
         if os.getpid() != self._owner:
             if name == "reset":
                 from klamm.testing import forks
 
-                return forks.call(background, name, arguments)
+                return forks.call(host, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
-        with _real_files(background) if name == "node" else contextlib.nullcontext():
+        with _real_files(host) if name == "node" else contextlib.nullcontext():
             try:
-                return background.control(name, arguments)
+                return host.control(name, arguments)
             except ControlError as error:
                 if error.status == NOT_OFFERED:
                     _skip(error.message)
@@ -502,11 +502,11 @@ def _before_fork() -> None:
     """
     if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
         return
-    for background, owner in list(_RUNNING.items()):
+    for host, owner in list(_RUNNING.items()):
         if owner == os.getpid():
             from klamm.testing import forks
 
-            forks.open_port(background)
+            forks.open_port(host)
 
 
 if sys.platform != "win32":
@@ -546,6 +546,6 @@ def _patched_by_greenlets() -> set[str]:
     return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
 
 
-def _real_files(background: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
+def _real_files(host: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
     """Pause pyfakefs while the cluster's thread makes the standard library use files or start processes."""
-    return fake_files.paused() if isinstance(background, ClusterThread) else contextlib.nullcontext()
+    return fake_files.paused() if isinstance(host, ClusterThread) else contextlib.nullcontext()

@@ -198,9 +198,9 @@ def main() -> None:
                     running[number] = Cancellation()
                     threading.Thread(target=execute, args=call, daemon=True).start()
         finally:
-            for background in started:
+            for host in started:
                 with contextlib.suppress(Exception):  # the parent already has the startup error
-                    background.stop()
+                    host.stop()
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInfo, NodeInProcess
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
-from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
+from klamm.launch.runner import NodeExited, NodeRunner, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.running_clock import RunningClock
@@ -139,9 +139,9 @@ class ClusterThread:
 
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
         """Run a control, and return its result. Raises ControlError."""
-        from klamm.control.table import call
+        from klamm.control.dispatch import run_control
 
-        return self._call(call(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
+        return self._call(run_control(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
 
     @property
     def _controlled(self) -> ControlledCluster:
@@ -267,5 +267,5 @@ def _not_started(what: str, error: BaseException, timeout_s: float, *, has_quoru
         if has_quorum:
             reason = "a killed broker can only register again when broker.session.timeout.ms is over"
         return ClusterError(f"{what} did not start within {timeout_s:.0f} s: {reason}")
-    output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
+    output = f"\n{error.output}" if isinstance(error, NodeExited) else ""
     return ClusterError(f"{what} did not start: {error_text(error)}{output}")

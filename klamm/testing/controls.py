@@ -14,7 +14,7 @@ from klamm.testing.threads import in_background
 if TYPE_CHECKING:
     from datetime import timedelta
 
-    from klamm.control.baseline import Kept
+    from klamm.control.baseline import KeptKind
     from klamm.control.records import Record
     from klamm.schemas.record_json import DecodedRecord
 
@@ -56,7 +56,9 @@ class Controls(ABC):
         """The same controls for async tests, whose clients must run meanwhile: `await cluster.aio.wait(...)`."""
         return AsyncControls(self)
 
-    def reset(self, *, keep: Collection[Kept] | Literal["all"] | None = None, timeout: Duration | None = 30) -> Result:
+    def reset(
+        self, *, keep: Collection[KeptKind] | Literal["all"] | None = None, timeout: Duration | None = 30
+    ) -> Result:
         """Return to the state after the start, for the next test. Clients can stay connected.
 
         `keep` lists what stays as it is now, out of "users", "acls", "quotas" and "settings", or is "all". The

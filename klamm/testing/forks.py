@@ -25,24 +25,24 @@ _RESPONSE_S: Final = 30.0
 _urls: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", str]()
 
 
-def open_port(background: ClusterThread | ClusterProcess) -> None:
+def open_port(host: ClusterThread | ClusterProcess) -> None:
     """Open a cluster's private control port before the first fork. If that fails, `call` reports it later."""
-    if background not in _urls:
-        _urls[background] = ""
+    if host not in _urls:
+        _urls[host] = ""
         with contextlib.suppress(OSError, RuntimeError, ValueError):
-            _urls[background] = background.open_private_port(_OPEN_S)
+            _urls[host] = host.open_private_port(_OPEN_S)
 
 
-def call(background: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str, Any]) -> Any:
+def call(host: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control from a forked child. Raises ControlError if it fails, and ClusterError if it cannot be sent."""
     from http.client import HTTPConnection, HTTPException
     from urllib.parse import urlsplit
 
     from klamm.control.arguments import duration_ms
 
-    if not _urls.get(background):
+    if not _urls.get(host):
         raise ClusterError(f"a forked child cannot call {name}: the cluster could not open a port before the fork")
-    url, timeout = urlsplit(_urls[background]), arguments.get("timeout")
+    url, timeout = urlsplit(_urls[host]), arguments.get("timeout")
     timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
     body = json.dumps({**arguments, "timeout": timeout_s}, default=repr)
     try:

@@ -92,9 +92,9 @@ def _reset_keeps(config: pytest.Config) -> list[str]:
     names = (" ".join(config.getini("klamm_reset_keep")) if given is None else given).replace(",", " ").lower().split()
     if not names:
         return []
-    from klamm.control.baseline import Kept
+    from klamm.control.baseline import KeptKind
 
-    known = get_args(Kept)
+    known = get_args(KeptKind)
     if unknown := sorted(set(names) - {*known, "all"}):
         raise pytest.UsageError(f"klamm: klamm_reset_keep takes all, or some of {', '.join(known)}; not {unknown[0]}")
     return list(known) if "all" in names else names

@@ -11,8 +11,8 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
-from klamm.control.faults import Ledger
-from klamm.control.table import describe
+from klamm.control.dispatch import describe
+from klamm.control.faults import FaultLedger
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
@@ -315,14 +315,14 @@ def test_an_unstable_offset_is_an_error_of_partitions(cluster, client, version, 
 
 @pytest.mark.slow
 def test_a_bug_while_counting_holds_no_request(monkeypatch, caplog):
-    decide, bugs = Ledger._decide, [RuntimeError("a bug")]
+    decide, bugs = FaultLedger._decide, [RuntimeError("a bug")]
 
     def fail_once(ledger, matched):
         if bugs:
             raise bugs.pop()
         return decide(ledger, matched)
 
-    monkeypatch.setattr(Ledger, "_decide", fail_once)
+    monkeypatch.setattr(FaultLedger, "_decide", fail_once)
     caplog.set_level("ERROR", "klamm")
     with Cluster(brokers=2, controllers=1, process=True) as cluster:
         cluster.fault("error", **LISTING)

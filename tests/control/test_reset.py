@@ -317,7 +317,7 @@ def register_broker(cluster, node_id):
         await order.run_on_any_broker(work)
         await order.wait_for_metadata()
 
-    with mock.patch("klamm.control.table.function_of", lambda _: control):
+    with mock.patch("klamm.control.dispatch.function_of", lambda _: control):
         cluster.control("reset")
 
 

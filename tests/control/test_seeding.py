@@ -10,7 +10,7 @@ from compat.harness.ports import free_port
 from klamm.control import seeding
 from klamm.control.topics import NewTopic
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.launch.initial_topics import declared
+from klamm.launch.initial_topics import initial_seed
 from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
@@ -65,7 +65,7 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
 
 
 def test_the_first_response_has_them(monkeypatch):
-    port, responses, real_plant = free_port(), [], seeding.plant
+    port, responses, real_plant = free_port(), [], seeding.create_seed
 
     def ask():
         with WireClient(f"127.0.0.1:{port}") as client:
@@ -100,7 +100,7 @@ def test_the_first_response_has_them(monkeypatch):
 )
 def test_the_variable_of_the_images(environ):
     expected = [NewTopic("a", 2, 1), NewTopic("b", 1, 1, {"cleanup.policy": "compact"}), NewTopic("c", 9)]
-    assert declared(ClusterSpec(topics=["c:9"]), environ).topics == expected
+    assert initial_seed(ClusterSpec(topics=["c:9"]), environ).topics == expected
 
 
 @pytest.mark.parametrize("text", ["", "a:x", "a:0", "a:-1", "a:1:1:compact:x", "a b", ":3", "a:1e3"])

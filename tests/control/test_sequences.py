@@ -97,7 +97,7 @@ def test_a_control_that_times_out_half_way_still_carries_them_over(cluster, worl
     world.create_topic()
     arguments = cluster.snapshot() if control == "restore" else {}
     send(world, 0, 1)
-    usual, timeouts, usual_timeout = pkgutil.resolve_name(f"klamm.control.{step}"), [], asyncio.timeout
+    usual, timeouts, usual_timeout = pkgutil.resolve_name(f"klamm.control.rollback.{step}"), [], asyncio.timeout
 
     def noted_timeout(delay):
         timeouts.append(usual_timeout(delay))
@@ -111,7 +111,7 @@ def test_a_control_that_times_out_half_way_still_carries_them_over(cluster, worl
 
     with monkeypatch.context() as patch, pytest.raises(ControlError, match="it has replaced the state"):
         patch.setattr(asyncio, "timeout", noted_timeout)
-        patch.setattr(f"klamm.control.{step}", after_the_timeout)
+        patch.setattr(f"klamm.control.rollback.{step}", after_the_timeout)
         cluster.control(control, **arguments)
     world.reconnect()
     if world.name not in cluster.topics():

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from klamm.control.dispatch import run_control
 from klamm.control.errors import ControlError
-from klamm.control.table import call
 from klamm.engine.controlled_cluster import ControlledKafka
 from klamm.engine.node import KafkaNode
 from klamm.engine.plan import plan_kafka
@@ -24,5 +24,5 @@ async def test_a_reset_refuses_another_cluster_at_the_address_of_a_node(tmp_path
         node = KafkaNode(planned, clock, TopicNames())
         node.plan, node.is_ready = other.nodes[1]._node.plan, True  # even with its secret
         with pytest.raises(ControlError, match=r"belongs to another cluster, .*; it was not changed"):
-            await call(ControlledKafka([node], clock, is_encrypted=False, has_users=False), "reset", {})
+            await run_control(ControlledKafka([node], clock, is_encrypted=False, has_users=False), "reset", {})
         assert other.topics() == ["theirs"]

@@ -76,7 +76,7 @@ try:
 except ControlError as error:
     print(error.status, error)
 cluster = Cluster(engine="kafka", kafka_home=sys.argv[1]).start()
-print(cluster.nodes[1].pid, cluster._background._process.pid, cluster.nodes[1]._node.plan.address_for_nodes, flush=True)
+print(cluster.nodes[1].pid, cluster._host._process.pid, cluster.nodes[1]._node.plan.address_for_nodes, flush=True)
 input()
 """
 

@@ -14,9 +14,9 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from klamm.control.advance import Aged
+from klamm.control.advance import ClusterAges
+from klamm.control.dispatch import run_control
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
-from klamm.control.table import call
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from tests.sim import sim_admin, sim_faults
@@ -129,7 +129,7 @@ class ControlWorld(GroupWorld):
         """The result, or None after an error that the state of the cluster explains."""
         self.cluster.note("control", name, arguments)
         try:
-            result = await call(self.controlled, name, {"timeout": 10 if self.is_calm else 3, **arguments})
+            result = await run_control(self.controlled, name, {"timeout": 10 if self.is_calm else 3, **arguments})
         except ControlError as error:
             self.cluster.note("control", name, "fails:", error)
             self.history.counts[f"{name}: status {error.status}"] += 1
@@ -227,7 +227,7 @@ class ControlWorld(GroupWorld):
 
     async def _judge_controls(self) -> None:
         """Every node has the age of all calls that have succeeded, whatever has happened to it since."""
-        expected = self.controlled.singleton(Aged).ages
+        expected = self.controlled.singleton(ClusterAges).ages
         for machine in self.cluster.brokers:
             if machine.node is not None and any(each.ages != expected for each in machine.node.log_dirs.directories):
                 raise Violation(f"C10: {machine.name} lacks the age of the cluster")

@@ -13,9 +13,9 @@ import sys
 from collections import Counter
 
 from klamm.control.call import ControlledCluster
+from klamm.control.dispatch import run_control
 from klamm.control.errors import ControlError
-from klamm.control.seeding import Seed, plant
-from klamm.control.table import call
+from klamm.control.seeding import Seed, create_seed
 from klamm.control.topics import NewTopic
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.network.injected_fault import hold_clients
@@ -128,7 +128,7 @@ class ResetWorld:
             NewTopic(each.topic, 1, self.replicas, config if each.topic == "single" else {}) for each in self.producers
         ]
         controlled.seed = Seed(topics)
-        await plant(controlled.seed, controlled.order(TIMEOUT_S))
+        await create_seed(controlled.seed, controlled.new_call(TIMEOUT_S))
         for producer in self.producers:
             producer.client.owner.spawn(self._guarded(producer.run()))
 
@@ -218,7 +218,7 @@ class ResetWorld:
         self.cluster.note("control", name, arguments)
         self.history.counts[name] += 1
         try:
-            return await call(self.controlled, name, {"timeout": TIMEOUT_S, **arguments})
+            return await run_control(self.controlled, name, {"timeout": TIMEOUT_S, **arguments})
         except ControlError as error:
             raise Violation(f"R3: {error}") from None
 

@@ -16,13 +16,13 @@ from tests.sim.sim_loop import SimClock
 
 
 class SimNode:
-    """A `klamm.control.call.Node`. `on_serving` is called after each start, whatever has caused it."""
+    """A `klamm.control.call.ControlledNode`. `on_serving` is called after each start, whatever has caused it."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         roles = [BROKER] * machine.is_broker + [CONTROLLER] * machine.is_controller
         self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles, cluster_id="simulated")
         self._machine, self._on_serving = machine, on_serving
-        self._inside: NodeContext | None = None
+        self._context: NodeContext | None = None
         self._pending: dict[asyncio.Future[Any], None] = {}
         machine.on_change = self._changed
 
@@ -31,7 +31,7 @@ class SimNode:
         return self._machine.is_serving and not self._machine.is_stopping
 
     def _changed(self) -> None:
-        self._inside = None
+        self._context = None
         for result in self._pending:
             if not result.done():
                 result.set_result(self._not_running())
@@ -55,7 +55,7 @@ class SimNode:
         owner, node = self._machine.owner, self._machine.node
         if owner is None or node is None or not self.is_ready:
             raise self._not_running()
-        inside = self._inside = self._inside or NodeContext(node.broker, {})
+        inside = self._context = self._context or NodeContext(node.broker, {})
         result: asyncio.Future[Any] = self._machine.cluster.loop.create_future()
         self._pending[result] = None
         owner.call(

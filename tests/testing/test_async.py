@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.control.reset import abort_transactions
+from klamm.control.rollback.reset import abort_transactions
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.cluster_thread import ClusterThread
 from klamm.testing.threads import Cancellation
@@ -56,7 +56,7 @@ def test_a_cancelled_reset_is_not_left_half_done(monkeypatch):
         await abort_transactions(order)
 
     cancellation = Cancellation()
-    monkeypatch.setattr("klamm.control.reset.abort_transactions", cancel_then_abort)
+    monkeypatch.setattr("klamm.control.rollback.reset.abort_transactions", cancel_then_abort)
     with Cluster(topics=["declared"], process=False) as cluster:
         cluster.create_topic("other")
         assert cancellation.run(cluster.reset)["deleted"]["topics"] == ["declared", "other"]

@@ -12,7 +12,7 @@ import pytest
 from compat.features.installation.programs import run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
-from klamm.control.table import CONTROLS
+from klamm.control.dispatch import CONTROLS
 from klamm.faults.rules import KEYS
 from klamm.launch.spec import ClusterSpec
 

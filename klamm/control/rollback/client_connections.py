@@ -39,7 +39,7 @@ class ClientConnections(contextlib.ExitStack):
         """The node id, listener name and transport of each connection that is detached and not yet attached."""
         self.callback(self._release)
 
-    async def pause(self, order: ControlCall, brokers: Iterable[Broker]) -> None:
+    async def pause(self, call: ControlCall, brokers: Iterable[Broker]) -> None:
         """Stop reading the connections that can move, and wait a moment for their pending requests."""
         for broker in brokers:
             guards = broker.listeners.guards
@@ -48,8 +48,8 @@ class ClientConnections(contextlib.ExitStack):
                 has_sasl = (guard := guards[name]) is not None and guard.sasl is not None
                 if not has_sasl and _is_client(connection) and can_outlive_listener(connection.transport):
                     self._paused.add(connection)
-        clock = order.cluster.clock
-        deadline_ms = clock.monotonic_ms() + min(_FINISH_MS, 250 * order.timeout_s)
+        clock = call.cluster.clock
+        deadline_ms = clock.monotonic_ms() + min(_FINISH_MS, 250 * call.timeout_s)
 
         async def attempt() -> None:
             for connection in self._paused:
@@ -57,7 +57,7 @@ class ClientConnections(contextlib.ExitStack):
             if clock.monotonic_ms() < deadline_ms and any(each.is_open and each.is_busy for each in self._paused):
                 raise NotYet("requests of clients are pending")
 
-        await order.retry(attempt)
+        await call.retry(attempt)
 
     def detach(self, broker: Broker) -> None:
         """Take the client connections from a broker that is about to be killed."""

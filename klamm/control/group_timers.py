@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 class _Shard:
     """A snapshot of the members and timers of one group coordinator shard."""
 
-    def __init__(self, inside: NodeContext, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
-        self._presence, self._waiting = inside.singleton(MemberTracker), waiting
+    def __init__(self, context: NodeContext, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
+        self._tracker, self._waiting = context.singleton(MemberTracker), waiting
         self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
         self.timers = active.driver.timers
 
@@ -36,7 +36,7 @@ class _Shard:
         """Return whether the member is alive, or None if it has sent no request to this coordinator."""
         if member in self._waiting:
             return True
-        is_alive, group = self._presence.is_alive(member, self._loaded_ms), self._groups.get(member[0])
+        is_alive, group = self._tracker.is_alive(member, self._loaded_ms), self._groups.get(member[0])
         if is_alive is None and isinstance(group, ClassicGroup) and member[1] in group.members:
             # The first JoinGroup of a static member, or of an old client, has no member id.
             return True if group.members[member[1]].join_reply is not None else None
@@ -57,26 +57,26 @@ class _Shard:
         return any(self.is_alive((group.group_id, member_id)) for member_id in missing)
 
 
-def _shards(inside: NodeContext) -> list[_Shard]:
-    waiting = inside.singleton(MemberTracker).waiting()
-    return [_Shard(inside, active, waiting) for active in inside.broker.groups.runtime.active if active.shard.groups]
+def _shards(context: NodeContext) -> list[_Shard]:
+    waiting = context.singleton(MemberTracker).waiting()
+    return [_Shard(context, active, waiting) for active in context.broker.groups.runtime.active if active.shard.groups]
 
 
-def members(inside: NodeContext) -> Work[dict[MemberKey, bool]]:
+def members(context: NodeContext) -> Work[dict[MemberKey, bool]]:
     """Return, for each member of this broker's groups, whether it is alive."""
     is_alive: dict[MemberKey, bool] = {}
-    for shard in _shards(inside):
+    for shard in _shards(context):
         is_alive |= {member: bool(shard.is_alive(member)) for member in shard.members}
         yield
     return is_alive
 
 
-def check_known(inside: NodeContext, by_ms: int) -> Work[None]:
+def check_known(context: NodeContext, by_ms: int) -> Work[None]:
     """Raise NotYet while a member that `by_ms` would expire may still be looking for its new coordinator."""
-    waiting, now_ms = inside.singleton(MemberTracker).waiting(), inside.broker.clock.monotonic_ms()
-    for active in inside.broker.groups.runtime.active:
+    waiting, now_ms = context.singleton(MemberTracker).waiting(), context.broker.clock.monotonic_ms()
+    for active in context.broker.groups.runtime.active:
         if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
-            shard = _Shard(inside, active, waiting)
+            shard = _Shard(context, active, waiting)
             delays_ms = shard.timers.delays_ms()
             for member in shard.members:
                 if shard.is_alive(member) is None and delays_ms.get(("session", *member), 0) <= by_ms + SILENCE_MS:
@@ -84,23 +84,23 @@ def check_known(inside: NodeContext, by_ms: int) -> Work[None]:
             yield
 
 
-def next_deadline_ms(inside: NodeContext) -> Work[float]:
+def next_deadline_ms(context: NodeContext) -> Work[float]:
     """Return the time until the first of the timers that `age` shortens."""
     first_ms = math.inf
-    for shard in _shards(inside):
+    for shard in _shards(context):
         first_ms = min((first_ms, *shard.ageing_timers().values()))
         yield
     return first_ms
 
 
-def age(inside: NodeContext, by_ms: int) -> Work[None]:
-    for shard in _shards(inside):
+def age(context: NodeContext, by_ms: int) -> Work[None]:
+    for shard in _shards(context):
         for key in shard.ageing_timers():
             shard.timers.hasten(key, by_ms)
         yield
 
 
-def check_fired(inside: NodeContext) -> None:
+def check_fired(context: NodeContext) -> None:
     """Raise NotYet while a group timer is due but has not fired."""
-    if any(active.driver.timers.has_due() for active in inside.broker.groups.runtime.active):
-        raise NotYet(f"broker {inside.broker.node_id} is removing members")
+    if any(active.driver.timers.has_due() for active in context.broker.groups.runtime.active):
+        raise NotYet(f"broker {context.broker.node_id} is removing members")

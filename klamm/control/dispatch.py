@@ -37,7 +37,7 @@ class Row(NamedTuple):
 
 CONTROLS: Final[Mapping[str, Row]] = {
     "reset": Row(
-        "reset",
+        "rollback.reset",
         "delete all topics, groups and schemas, also those that a data directory had at startup",
         is_exclusive=True,
         deletes=True,
@@ -55,9 +55,9 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "move": Row("leaders", "give a partition another leader, or a group another coordinator", "topic"),
     "node": Row("nodes", "kill, stop, start or restart a node", "do"),
     "advance": Row("advance", "make all state older", "by", is_exclusive=True, deletes=True),
-    "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
+    "snapshot": Row("rollback.snapshots", "remember the state of the cluster", is_exclusive=True),
     "restore": Row(
-        "snapshots",
+        "rollback.snapshots",
         "return to a snapshot, and delete all that was written since",
         "id",
         is_exclusive=True,
@@ -84,7 +84,7 @@ def describe(name: str) -> dict[str, Any]:
     return {"summary": CONTROLS[name].summary, "arguments": [*names, "timeout"]}
 
 
-async def call(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
+async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control. An argument that is None is left out. Raises ControlError.
 
     Every control takes `timeout`, and `cluster_id`, with which it refuses to run on another cluster.
@@ -97,13 +97,13 @@ async def call(cluster: ControlledCluster, name: str, arguments: Mapping[str, An
             CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
         )
     given = checked(name, function, given)
-    order = cluster.order(timeout_s)
+    call = cluster.new_call(timeout_s)
     try:
         async with asyncio.timeout(timeout_s + _LAST_STEP_S):
             async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
-                return await function(order, **given)
+                return await function(call, **given)
     except TimeoutError:
-        missing = order.missing
+        missing = call.missing
         reason = "the nodes did not respond" if missing is None else missing.reason
         message = f"{name} timed out after {timeout_s:g} s: {reason}"
         raise ControlError(TIMED_OUT, message, missing and missing.saw) from None

@@ -20,41 +20,41 @@ GRACE_MS: Final = 1000
 """The age up to which a control lets a transaction finish instead of aborting it."""
 
 
-async def drain_transactions(order: ControlCall, limit_ms: float, max_age_ms: float) -> None:
+async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: float) -> None:
     """Stop new transactions from beginning, and give the open ones time to commit or abort.
 
     Waits for at most `limit_ms`, and not for transactions older than `max_age_ms`. A producer that tries to begin a
     transaction gets CONCURRENT_TRANSACTIONS, which all clients retry, until the control releases its held requests.
     """
-    clock = order.cluster.clock
+    clock = call.cluster.clock
     deadline_ms = clock.monotonic_ms() + limit_ms
 
     async def attempt() -> None:
-        for ages_ms in await order.cluster.run_on_running_brokers(_pause_transactions):
+        for ages_ms in await call.cluster.run_on_running_brokers(_pause_transactions):
             for name, age_ms in ages_ms.items():
                 if age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
                     raise NotYet(f"the transaction of {name} is open")
 
-    await order.retry(attempt)
+    await call.retry(attempt)
 
 
-async def abort_transactions(order: ControlCall) -> set[str]:
+async def abort_transactions(call: ControlCall) -> set[str]:
     """Abort the open transactions, which fences their producers, and wait until all transactions have ended.
 
     Returns the transactional ids of the aborted ones.
     """
-    aborted = {name for ages_ms in await order.cluster.run_on_running_brokers(_pause_transactions) for name in ages_ms}
-    await order.retry(lambda: order.run_on_brokers(_abort_transactions))
+    aborted = {name for ages_ms in await call.cluster.run_on_running_brokers(_pause_transactions) for name in ages_ms}
+    await call.retry(lambda: call.run_on_brokers(_abort_transactions))
     return aborted
 
 
 # -- inside a broker --
 
 
-def _pause_transactions(inside: NodeContext) -> Work[dict[str, float]]:
+def _pause_transactions(context: NodeContext) -> Work[dict[str, float]]:
     """Refuse new transactions, and return the age of each open transaction, by transactional id."""
     yield
-    broker = inside.broker
+    broker = context.broker
     if not broker.has_transactions:
         return {}
     broker.transactions.is_paused = True
@@ -65,12 +65,12 @@ def _pause_transactions(inside: NodeContext) -> Work[dict[str, float]]:
     }
 
 
-def _abort_transactions(inside: NodeContext) -> Work[None]:
+def _abort_transactions(context: NodeContext) -> Work[None]:
     """Abort all open transactions. The transactional ids are kept, so that producers without one are not fenced."""
     yield
-    if not inside.broker.has_transactions:
+    if not context.broker.has_transactions:
         return
-    runtime, pending = inside.broker.transactions.runtime, []
+    runtime, pending = context.broker.transactions.runtime, []
     if runtime.is_loading:
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
     for shard in runtime.shards:

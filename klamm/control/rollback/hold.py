@@ -20,30 +20,30 @@ _RELEASE_S: Final = 2.0
 """How long a failed control waits for a stalled node. The node still releases its held requests when it resumes."""
 
 
-async def hold_requests(order: ControlCall, api_keys: Collection[int] | None) -> None:
+async def hold_requests(call: ControlCall, api_keys: Collection[int] | None) -> None:
     """Hold client requests of these APIs (None: all) on every broker, and release all other held requests."""
-    await order.cluster.repeat("hold", _hold, api_keys)
+    await call.cluster.repeat("hold", _hold, api_keys)
 
 
 @contextlib.asynccontextmanager
-async def released_at_exit(order: ControlCall) -> AsyncIterator[None]:
+async def released_at_exit(call: ControlCall) -> AsyncIterator[None]:
     """Release all held requests when the block exits, also if the control fails."""
     try:
         yield
     finally:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_RELEASE_S):
-                await hold_requests(order, ())
+                await hold_requests(call, ())
 
 
 @per_engine
-def _hold(inside: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
+def _hold(context: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
     """Hold client requests of these APIs (None: all). Unless all are held, allow new transactions again."""
-    faults = faults_of(inside.broker)
+    faults = faults_of(context.broker)
     if api_keys is None or api_keys:
         faults.hold_clients(_REASON, api_keys)
     else:
         faults.admit_clients(_REASON)
-    if api_keys is not None and inside.broker.has_transactions:
-        inside.broker.transactions.is_paused = False
+    if api_keys is not None and context.broker.has_transactions:
+        context.broker.transactions.is_paused = False
     yield  # let the released requests run first

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.control.deletion_report")  # a released name, which users configure
 
 _NAMES_MAX: Final = 10
 
 
 def report_deletion(
-    order: ControlCall, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
+    call: ControlCall, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
 ) -> dict[str, Any]:
     """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
 
@@ -24,11 +24,11 @@ def report_deletion(
     """
     names = {kind: sorted(each) for kind, each in deleted.items()}
     parts = [_counted(kind, each) for kind, each in names.items()] + [besides] * bool(besides)
-    text = f"{control} of cluster {order.cluster.cluster_id} has deleted {' and '.join(parts)}"
+    text = f"{control} of cluster {call.cluster.cluster_id} has deleted {' and '.join(parts)}"
     if aborted:
         text += f", and has aborted {_counted('transactions', sorted(aborted))}, which fences the producers"
     log.info("%s", text)
-    return {"cluster_id": order.cluster.cluster_id, "deleted": names, "text": text}
+    return {"cluster_id": call.cluster.cluster_id, "deleted": names, "text": text}
 
 
 def _counted(kind: str, names: list[str]) -> str:

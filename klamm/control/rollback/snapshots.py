@@ -2,7 +2,7 @@
 
 A snapshot is a copy of all nodes' in-memory disks, taken at one moment. `restore` kills the nodes and starts them on
 copies of these disks. Client requests are held meanwhile, because clients remember state that the nodes have just lost:
-see `restore_fixups.py`.
+see `rollback/restore_fixups.py`.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
-from klamm.control import restore_fixups, sequences
-from klamm.control.advance import Aged, remember_ages
-from klamm.control.call import ControlCall, ControlledCluster, Node
-from klamm.control.client_connections import ClientConnections
-from klamm.control.deletion_report import report_deletion
+from klamm.control.advance import ClusterAges, remember_ages
+from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.hold import hold_requests, released_at_exit
-from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.replicas import await_replication
-from klamm.control.schema_ids import reserve_schema_ids
+from klamm.control.rollback import restore_fixups, sequences
+from klamm.control.rollback.client_connections import ClientConnections
+from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.hold import hold_requests, released_at_exit
+from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
+from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from klamm.server.node import Node as Server
 
 
-class NodeInMemory(Node, Protocol):
+class NodeInMemory(ControlledNode, Protocol):
     """The further attributes of a `NodeInProcess` that snapshots need. `node` is the server of its latest run."""
 
     disk: MemoryDisk
@@ -61,8 +61,8 @@ class Snapshots:
         self.epochs: dict[TopicPartition, int] = {}
 
 
-async def snapshot(order: ControlCall) -> dict[str, Any]:
-    nodes = await _nodes_in_memory(order, "snapshot")
+async def snapshot(call: ControlCall) -> dict[str, Any]:
+    nodes = await _nodes_in_memory(call, "snapshot")
 
     async def take() -> Snapshot:
         """Copy the disks without awaiting, so that no node changes anything in between."""
@@ -73,116 +73,116 @@ async def snapshot(order: ControlCall) -> dict[str, Any]:
             node.node.log_dirs.checkpoint_log_start_offsets()
             node.node.log_dirs.checkpoint_high_watermarks()
         disks = {node.serving.node_id: node.disk.copy() for node in nodes}
-        return Snapshot(disks, _latest_image(nodes), order.cluster.singleton(Aged).ages)
+        return Snapshot(disks, _latest_image(nodes), call.cluster.singleton(ClusterAges).ages)
 
-    taken = order.cluster.singleton(Snapshots).taken
-    async with released_at_exit(order):
-        await _drain(order)
-        await hold_requests(order, None)
-        await _await_no_transaction(order, nodes)
-        await order.wait_for_metadata()
-        await await_replication(order)
-        taken.append(await order.retry(take))
+    taken = call.cluster.singleton(Snapshots).taken
+    async with released_at_exit(call):
+        await _drain(call)
+        await hold_requests(call, None)
+        await _await_no_transaction(call, nodes)
+        await call.wait_for_metadata()
+        await await_replication(call)
+        taken.append(await call.retry(take))
     return {"id": len(taken)}
 
 
-async def restore(order: ControlCall, *, id: int, details: bool = False) -> dict[str, Any]:
-    nodes, snapshots = await _nodes_in_memory(order, "restore"), order.cluster.singleton(Snapshots)
+async def restore(call: ControlCall, *, id: int, details: bool = False) -> dict[str, Any]:
+    nodes, snapshots = await _nodes_in_memory(call, "restore"), call.cluster.singleton(Snapshots)
     if not 1 <= id <= len(snapshots.taken):
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = snapshots.taken[id - 1]
     stopped = [node for node in nodes if not node.is_ready]
 
-    async def replace_nodes() -> restore_fixups.Known:
-        known = await _end_all(order, nodes, connections)
+    async def replace_nodes() -> restore_fixups.StateBeforeRestore:
+        known = await _end_all(call, nodes, connections)
         restore_fixups.raise_epochs(snapshots.epochs, known.image, wanted.image)
-        remember_ages(order, wanted.ages)
+        remember_ages(call, wanted.ages)
         for node in nodes:
             node.disk = wanted.disks[node.serving.node_id].copy()
-        order.waits_for("the nodes are starting")
-        await _start_all(order.cluster, nodes)
+        call.waits_for("the nodes are starting")
+        await _start_all(call.cluster, nodes)
         connections.attach(_brokers(nodes))
-        await restore_fixups.continue_metadata(order, known, wanted.image, snapshots.epochs)
-        await restore_fixups.continue_producers(order, known)
-        await refusing_fetches.enter_async_context(members.expelled(order))
+        await restore_fixups.continue_metadata(call, known, wanted.image, snapshots.epochs)
+        await restore_fixups.continue_producers(call, known)
+        await refusing_fetches.enter_async_context(members.expelled(call))
         return known
 
     async with contextlib.AsyncExitStack() as refusing_fetches:
         with ClientConnections() as connections:
-            async with released_at_exit(order):
-                await (drain_transactions(order, GRACE_MS, GRACE_MS) if stopped else _drain(order))
-                await connections.pause(order, _brokers(nodes))
-                await hold_requests(order, None)
+            async with released_at_exit(call):
+                await (drain_transactions(call, GRACE_MS, GRACE_MS) if stopped else _drain(call))
+                await connections.pause(call, _brokers(nodes))
+                await hold_requests(call, None)
                 if stopped:
-                    await order.uninterrupted(_start_stopped(order, stopped))
-                await _await_no_transaction(order, nodes)
-                members = await restore_fixups.FormerMembers.of(order)
-                await reserve_schema_ids(order)
-                known = await order.uninterrupted(replace_nodes())
-        result = {"rejoined_members": await members.await_aware(order)}
+                    await call.uninterrupted(_start_stopped(call, stopped))
+                await _await_no_transaction(call, nodes)
+                members = await restore_fixups.FormerMembers.of(call)
+                await reserve_schema_ids(call)
+                known = await call.uninterrupted(replace_nodes())
+        result = {"rejoined_members": await members.await_aware(call)}
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
-    deletion = report_deletion(
-        order, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS
-    )
+    deletion = report_deletion(call, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS)
     return result | deletion if details else result
 
 
-async def _start_stopped(order: ControlCall, stopped: Sequence[Node]) -> None:
+async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:
     """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
 
     Client requests are held, so transactions that the outage has left open cannot finish. They are aborted.
     """
-    order.waits_for("the stopped nodes are starting")
-    await _start_all(order.cluster, stopped)
-    await order.wait_for_metadata()
-    await order.require_all_brokers(includes_stopped=True)
-    await abort_transactions(order)
+    call.waits_for("the stopped nodes are starting")
+    await _start_all(call.cluster, stopped)
+    await call.wait_for_metadata()
+    await call.require_all_brokers(includes_stopped=True)
+    await abort_transactions(call)
 
 
-async def _drain(order: ControlCall) -> None:
+async def _drain(call: ControlCall) -> None:
     """Give open transactions half of the timeout to finish. The rest of the control needs the other half."""
-    await drain_transactions(order, 500 * order.timeout_s, math.inf)
+    await drain_transactions(call, 500 * call.timeout_s, math.inf)
 
 
-async def _await_no_transaction(order: ControlCall, nodes: Sequence[NodeInMemory]) -> None:
+async def _await_no_transaction(call: ControlCall, nodes: Sequence[NodeInMemory]) -> None:
     """Wait until all transactions have ended. Raises ControlError if one is open."""
 
     async def check() -> None:
         _check_transactions(nodes)
 
-    await order.retry(check)
+    await call.retry(check)
 
 
 async def _end_all(
-    order: ControlCall, nodes: Sequence[NodeInMemory], connections: ClientConnections
-) -> restore_fixups.Known:
+    call: ControlCall, nodes: Sequence[NodeInMemory], connections: ClientConnections
+) -> restore_fixups.StateBeforeRestore:
     """Kill all nodes, and return their last state."""
-    watchers: list[sequences.BrokerSequences] = await order.cluster.run_on_running_brokers(sequences.watcher)
+    watchers: list[sequences.BrokerSequences] = await call.cluster.run_on_running_brokers(sequences.watcher)
 
     async def attempt() -> dict[str, Transaction]:
         _check_transactions(nodes)
         transactions = restore_fixups.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
             connections.detach(broker)
-        await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
+        await asyncio.gather(*(call.cluster.end_node(node, is_clean=False) for node in nodes))
         return transactions
 
-    transactions = await order.retry(attempt)
-    return restore_fixups.Known(_latest_image(nodes), transactions, sequences.merged(each.read() for each in watchers))
+    transactions = await call.retry(attempt)
+    return restore_fixups.StateBeforeRestore(
+        _latest_image(nodes), transactions, sequences.merged(each.read() for each in watchers)
+    )
 
 
-async def _nodes_in_memory(order: ControlCall, control: str) -> list[NodeInMemory]:
+async def _nodes_in_memory(call: ControlCall, control: str) -> list[NodeInMemory]:
     """Return all nodes. Raises ControlError unless they all run in this process and have their data in memory."""
-    for node_id, node in order.cluster.nodes.items():
+    for node_id, node in call.cluster.nodes.items():
         disk = getattr(node, "disk", None)
         if not isinstance(disk, MemoryDisk):
             reason = "runs in a process of its own" if disk is None else "has its data on disk"
             message = f"{control} needs all nodes in the memory of one process, but node {node_id} {reason}"
             raise ControlError(CONFLICT, message)
-    if order.cluster.running_brokers:
-        await order.require_all_brokers(includes_stopped=True)
-    return [cast(NodeInMemory, node) for node in order.cluster.nodes.values()]
+    if call.cluster.running_brokers:
+        await call.require_all_brokers(includes_stopped=True)
+    return [cast(NodeInMemory, node) for node in call.cluster.nodes.values()]
 
 
 def _brokers(nodes: Sequence[NodeInMemory]) -> list[Broker]:
@@ -205,7 +205,7 @@ def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
             raise ControlError(CONFLICT, f"the transaction of {name} is open: end it, or let it time out with advance")
 
 
-async def _start_all(cluster: ControlledCluster, nodes: Sequence[Node]) -> None:
+async def _start_all(cluster: ControlledCluster, nodes: Sequence[ControlledNode]) -> None:
     """Start the nodes concurrently, because each needs the quorum. Raises ControlError."""
     try:
         async with asyncio.TaskGroup() as starts:

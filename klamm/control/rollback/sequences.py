@@ -134,12 +134,12 @@ def merged(parts: Iterable[ByTopic]) -> ByTopic:
     return result
 
 
-async def carry_over(order: ControlCall, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
+async def carry_over(call: ControlCall, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
     """Give `sequences` to the topics with their names: now if a topic exists, and otherwise when it is created.
 
     Call this while clients are held. A broker that restarts gets only the sequences of the topics that exist now.
     """
-    topic_ids = await order.retry(lambda: order.run_on_any_broker(_topic_ids))
+    topic_ids = await call.retry(lambda: call.run_on_any_broker(_topic_ids))
     sequences = {name: {index: _newest(each) for index, each in topic.items()} for name, topic in sequences.items()}
     existing = {
         (topic_ids[name], index): each
@@ -148,8 +148,8 @@ async def carry_over(order: ControlCall, sequences: ByTopic, restored_offsets: M
         for index, each in topic.items()
     }
     missing = {name: topic for name, topic in sequences.items() if name not in topic_ids}
-    await order.cluster.repeat("sequences", _carry, _Carried(existing, restored_offsets, order.cluster.clock.time_ms()))
-    await order.cluster.run_on_running_brokers(_await_topics, _newest(missing))
+    await call.cluster.repeat("sequences", _carry, _Carried(existing, restored_offsets, call.cluster.clock.time_ms()))
+    await call.cluster.run_on_running_brokers(_await_topics, _newest(missing))
 
 
 def _newest(entries: dict[K, V]) -> dict[K, V]:
@@ -159,35 +159,35 @@ def _newest(entries: dict[K, V]) -> dict[K, V]:
 # -- inside a broker --
 
 
-def watch_sequences(inside: NodeContext) -> Work[None]:
-    inside.singleton(BrokerSequences).watch()
+def watch_sequences(context: NodeContext) -> Work[None]:
+    context.singleton(BrokerSequences).watch()
     yield
 
 
-def watcher(inside: NodeContext) -> Work[BrokerSequences]:
+def watcher(context: NodeContext) -> Work[BrokerSequences]:
     """Call `watch_sequences` and return the `BrokerSequences`, so that the caller can `read` it after killing the node.
 
     This works only for nodes in the caller's process.
     """
-    yield from watch_sequences(inside)
-    return inside.singleton(BrokerSequences)
+    yield from watch_sequences(context)
+    return context.singleton(BrokerSequences)
 
 
-def read_sequences(inside: NodeContext) -> Work[ByTopic]:
+def read_sequences(context: NodeContext) -> Work[ByTopic]:
     yield
-    return inside.singleton(BrokerSequences).read()
+    return context.singleton(BrokerSequences).read()
 
 
-def _topic_ids(inside: NodeContext) -> Work[dict[str, bytes]]:
+def _topic_ids(context: NodeContext) -> Work[dict[str, bytes]]:
     yield
-    return {name: topic.topic_id for name, topic in inside.broker.metadata.image.topics.by_name.items()}
+    return {name: topic.topic_id for name, topic in context.broker.metadata.image.topics.by_name.items()}
 
 
-def _carry(inside: NodeContext, carried: _Carried) -> Work[None]:
-    inside.singleton(BrokerSequences).carry(carried)
+def _carry(context: NodeContext, carried: _Carried) -> Work[None]:
+    context.singleton(BrokerSequences).carry(carried)
     yield
 
 
-def _await_topics(inside: NodeContext, missing: ByTopic) -> Work[None]:
-    inside.singleton(BrokerSequences).await_topics(missing)
+def _await_topics(context: NodeContext, missing: ByTopic) -> Work[None]:
+    context.singleton(BrokerSequences).await_topics(missing)
     yield

@@ -31,21 +31,21 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 
-async def prepare_return(order: ControlCall, declared: Mapping[str, int]) -> None:
+async def remember_topics(call: ControlCall, declared: Mapping[str, int]) -> None:
     """Remember the partition counts and leader epochs of the topics that a reset is about to delete.
 
     `declared` has the partition counts of the topics that the reset itself creates again.
     """
-    counts = {name: count for read in await order.run_on_brokers(read_topics) for name, count in read.items()}
-    await order.run_on_brokers(keep_counts, counts | dict(declared))
-    highest = await order.run_on_any_broker(_leader_epochs)
-    await continue_epochs(order, highest)
+    counts = {name: count for read in await call.run_on_brokers(read_topics) for name, count in read.items()}
+    await call.run_on_brokers(keep_counts, counts | dict(declared))
+    highest = await call.run_on_any_broker(_leader_epochs)
+    await continue_epochs(call, highest)
 
 
-async def continue_epochs(order: ControlCall, highest: Mapping[str, int]) -> None:
+async def continue_epochs(call: ControlCall, highest: Mapping[str, int]) -> None:
     """Make the next topic with each of these names begin above the given leader epoch."""
-    for node in order.running:
-        await order.run_on(node, _keep_epochs, highest)
+    for node in call.running:
+        await call.run_on(node, _keep_epochs, highest)
 
 
 def leader_epochs(image: MetadataImage) -> dict[str, int]:
@@ -57,34 +57,34 @@ def leader_epochs(image: MetadataImage) -> dict[str, int]:
     return {name: epoch for name, epoch in epochs.items() if epoch and name not in INTERNAL_TOPICS}
 
 
-def read_topics(inside: NodeContext) -> Work[dict[str, int]]:
+def read_topics(context: NodeContext) -> Work[dict[str, int]]:
     """Return the partition count of each topic to which a live group member has subscribed."""
-    known, counts = inside.broker.metadata.image.topics.by_name, dict[str, int]()
-    live_groups = {group_id for group_id, _ in inside.singleton(MemberTracker).expected()}
-    for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
+    known, counts = context.broker.metadata.image.topics.by_name, dict[str, int]()
+    live_groups = {group_id for group_id, _ in context.singleton(MemberTracker).expected()}
+    for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.group_id in live_groups:
             counts |= {name: len(topic.partitions) for name, topic in known.items() if group.is_subscribed(name)}
             yield
     return counts
 
 
-def keep_counts(inside: NodeContext, counts: dict[str, int]) -> Work[None]:
-    inside.broker.topics.known_counts = counts
-    inside.singleton(_Returns).read = set(counts)
+def keep_counts(context: NodeContext, counts: dict[str, int]) -> Work[None]:
+    context.broker.topics.known_counts = counts
+    context.singleton(_GroupWaker).read = set(counts)
     yield
 
 
-def _leader_epochs(inside: NodeContext) -> Work[dict[str, int]]:
+def _leader_epochs(context: NodeContext) -> Work[dict[str, int]]:
     yield
-    return leader_epochs(inside.broker.metadata.image)
+    return leader_epochs(context.broker.metadata.image)
 
 
-def _keep_epochs(inside: NodeContext, highest: Mapping[str, int]) -> Work[None]:
-    inside.singleton(_Epochs).highest.update(highest)
+def _keep_epochs(context: NodeContext, highest: Mapping[str, int]) -> Work[None]:
+    context.singleton(_EpochRaiser).highest.update(highest)
     yield
 
 
-class _Epochs:
+class _EpochRaiser:
     """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one."""
 
     def __init__(self, broker: Broker) -> None:
@@ -116,7 +116,7 @@ class _Epochs:
             active.execute(command)
 
 
-class _Returns:
+class _GroupWaker:
     """Rebalances the groups that subscribe to a recreated topic. `read` has the names of the topics to watch."""
 
     def __init__(self, broker: Broker) -> None:

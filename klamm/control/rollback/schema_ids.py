@@ -15,44 +15,44 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 
-async def reserve_schema_ids(order: ControlCall) -> None:
+async def reserve_schema_ids(call: ControlCall) -> None:
     """Reserve the ids of all schemas on all brokers, including those that start later. Call it while clients are held.
 
     If the only replica of `_schemas` is on a stopped broker, the ids are unknown and cannot be reserved.
     """
 
     async def read() -> list[ReservedIds]:
-        used = [ids for ids in await order.run_on_brokers(_used_ids) if ids is not None]
-        if not used and await order.run_on_any_broker(_has_primary):
+        used = [ids for ids in await call.run_on_brokers(_used_ids) if ids is not None]
+        if not used and await call.run_on_any_broker(_has_primary):
             raise NotYet("the Schema Registry is loading its schemas")
         return used
 
-    for used in await order.retry(read):
-        reserved = order.cluster.singleton(type(used))
+    for used in await call.retry(read):
+        reserved = call.cluster.singleton(type(used))
         reserved.update(used)
-        await order.cluster.repeat("schema ids", _reserve, reserved)
+        await call.cluster.repeat("schema ids", _reserve, reserved)
 
 
-def _registry(inside: NodeContext) -> RegistryService | None:
-    return cast("RegistryService | None", inside.services.get("registry"))
+def _registry(context: NodeContext) -> RegistryService | None:
+    return cast("RegistryService | None", context.services.get("registry"))
 
 
-def _used_ids(inside: NodeContext) -> Work[ReservedIds | None]:
+def _used_ids(context: NodeContext) -> Work[ReservedIds | None]:
     yield
-    if (registry := _registry(inside)) is None:
+    if (registry := _registry(context)) is None:
         return None
     if registry.pending_count:
-        raise NotYet(f"the Schema Registry of broker {inside.broker.node_id} is serving a request")
+        raise NotYet(f"the Schema Registry of broker {context.broker.node_id} is serving a request")
     return registry.used_ids()
 
 
-def _has_primary(inside: NodeContext) -> Work[bool]:
+def _has_primary(context: NodeContext) -> Work[bool]:
     yield
-    topic = inside.broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
-    return _registry(inside) is not None and topic is not None and topic.partitions[0].leader >= 0
+    topic = context.broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
+    return _registry(context) is not None and topic is not None and topic.partitions[0].leader >= 0
 
 
-def _reserve(inside: NodeContext, reserved: ReservedIds) -> Work[None]:
-    if (registry := _registry(inside)) is not None:
+def _reserve(context: NodeContext, reserved: ReservedIds) -> Work[None]:
+    if (registry := _registry(context)) is not None:
         registry.reserved_ids.update(reserved)
     yield

@@ -5,7 +5,7 @@
 - Transactional ids: a producer whose epoch differs from its coordinator's is fenced.
 - Group members: they are expelled, so that they drop their positions.
 
-`sequences.py` and `schema_ids.py` have the parts that `reset` needs too.
+`rollback/sequences.py` and `rollback/schema_ids.py` have the parts that `reset` needs too.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mappi
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control import faults, sessions
+from klamm.control import faults, group_timers
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.groups import commit, remove_members
-from klamm.control.member_tracker import OF_MEMBERS, SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, MemberTracker
 from klamm.control.node_context import NodeContext, check_loaded
-from klamm.control.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.replicas import await_replication, positions
-from klamm.control.sequences import ByTopic, carry_over
-from klamm.control.topics import Deleted
+from klamm.control.rollback.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
+from klamm.control.rollback.sequences import ByTopic, carry_over
+from klamm.control.topics import DeletedTopics
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors
@@ -53,7 +53,7 @@ _JOIN_MS: Final = 1000
 _EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
 
 
-class Known(NamedTuple):
+class StateBeforeRestore(NamedTuple):
     """What the cluster knew just before a restore."""
 
     image: MetadataImage
@@ -83,7 +83,7 @@ def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: 
 
 
 async def continue_metadata(
-    order: ControlCall, known: Known, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
+    call: ControlCall, known: StateBeforeRestore, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> None:
     """Write the producer id counter and leader epochs from before the restore into the restored metadata.
 
@@ -92,22 +92,22 @@ async def continue_metadata(
 
     async def attempt() -> None:
         next_id = known.image.next_producer_id
-        if not any([await order.run_on(node, _write_metadata, next_id, wanted, epochs) for node in order.running]):
+        if not any([await call.run_on(node, _write_metadata, next_id, wanted, epochs) for node in call.running]):
             raise NotYet("the cluster has no active controller")
 
-    await order.wait_for_metadata()
-    await order.retry(attempt)
-    await order.wait_for_metadata()
+    await call.wait_for_metadata()
+    await call.retry(attempt)
+    await call.wait_for_metadata()
     deleted = known.image.topics.by_name.keys() - wanted.topics.by_name.keys()
-    order.cluster.singleton(Deleted).names.update(deleted)
-    await continue_epochs(order, {name: epoch for name, epoch in leader_epochs(known.image).items() if name in deleted})
+    call.cluster.singleton(DeletedTopics).names.update(deleted)
+    await continue_epochs(call, {name: epoch for name, epoch in leader_epochs(known.image).items() if name in deleted})
 
 
 def _write_metadata(
-    inside: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
+    context: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
     """If this node is the active controller, write the records, and return True."""
-    metadata = inside.broker.metadata
+    metadata = context.broker.metadata
     if not metadata.is_active:
         return False
     changes = list(_leaders(metadata.image, wanted, epochs))
@@ -137,34 +137,34 @@ def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPar
                 yield new.to_record(topic_id, index)
 
 
-async def _await_coordinators(order: ControlCall, topic: str) -> None:
+async def _await_coordinators(call: ControlCall, topic: str) -> None:
     """Wait until the coordinators of an internal topic are loaded. Create the topic if the snapshot predates it."""
-    await order.retry(lambda: order.run_on_any_broker(_create_internal, topic))
-    await order.wait_for_metadata()
-    await order.retry(lambda: order.run_on_brokers(check_loaded))
+    await call.retry(lambda: call.run_on_any_broker(_create_internal, topic))
+    await call.wait_for_metadata()
+    await call.retry(lambda: call.run_on_brokers(check_loaded))
 
 
-def _create_internal(inside: NodeContext, topic: str) -> Work[None]:
-    if topic not in inside.broker.metadata.image.topics.by_name:
-        yield from inside.broker.topics.create([topic])
-    if topic not in inside.broker.metadata.image.topics.by_name:
+def _create_internal(context: NodeContext, topic: str) -> Work[None]:
+    if topic not in context.broker.metadata.image.topics.by_name:
+        yield from context.broker.topics.create([topic])
+    if topic not in context.broker.metadata.image.topics.by_name:
         raise NotYet(f"topic {topic} does not exist")
 
 
 # -- producers --
 
 
-async def continue_producers(order: ControlCall, known: Known) -> None:
-    await await_replication(order)
-    await carry_over(order, known.sequences, {key: each.next_offset for key, each in (await positions(order)).items()})
+async def continue_producers(call: ControlCall, known: StateBeforeRestore) -> None:
+    await await_replication(call)
+    await carry_over(call, known.sequences, {key: each.next_offset for key, each in (await positions(call)).items()})
     if known.transactions:
-        await _await_coordinators(order, TRANSACTION_STATE_TOPIC)
-        await order.retry(lambda: order.run_on_brokers(_adopt, known.transactions))
+        await _await_coordinators(call, TRANSACTION_STATE_TOPIC)
+        await call.retry(lambda: call.run_on_brokers(_adopt, known.transactions))
 
 
-def _adopt(inside: NodeContext, transactions: Mapping[str, Transaction]) -> Work[None]:
+def _adopt(context: NodeContext, transactions: Mapping[str, Transaction]) -> Work[None]:
     """Store the given state for each transactional id that this broker coordinates."""
-    broker = inside.broker
+    broker = context.broker
     for name, transaction in transactions.items():
         if broker.replicas.leads(TRANSACTION_STATE_TOPIC, broker.transactions.partition_for(name)):
             command = partial(_replace, name, transaction)
@@ -194,50 +194,50 @@ class FormerMembers:
         self._unaware = set(intervals_ms)
 
     @classmethod
-    async def of(cls, order: ControlCall) -> FormerMembers:
+    async def of(cls, call: ControlCall) -> FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
         groups: set[str] = set()
-        await order.retry(lambda: order.cluster.run_on_running_brokers(check_loaded))
-        for node in order.cluster.running_brokers:
-            groups |= await order.run_on(node, _groups)
-            intervals_ms |= await order.run_on(node, _intervals_ms)
-            topics |= await order.run_on(node, read_topics)
+        await call.retry(lambda: call.cluster.run_on_running_brokers(check_loaded))
+        for node in call.cluster.running_brokers:
+            groups |= await call.run_on(node, _groups)
+            intervals_ms |= await call.run_on(node, _intervals_ms)
+            topics |= await call.run_on(node, read_topics)
         return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS}, groups)
 
     @contextlib.asynccontextmanager
-    async def expelled(self, order: ControlCall) -> AsyncIterator[None]:
+    async def expelled(self, call: ControlCall) -> AsyncIterator[None]:
         """Expel all members, and refuse fetches inside the block, or members would continue from their old positions.
 
         Fetches get an error instead of being held, because a held fetch would block a FindCoordinator request behind it
         on the same connection.
         """
         if self._unaware:
-            await _await_coordinators(order, GROUP_METADATA_TOPIC)
-        await order.retry(lambda: order.run_on_brokers(_expel_all, self._groups))
+            await _await_coordinators(call, GROUP_METADATA_TOPIC)
+        await call.retry(lambda: call.run_on_brokers(_expel_all, self._groups))
         if not self._unaware:
             yield
             return
-        await order.run_on_brokers(keep_counts, self._topics)
+        await call.run_on_brokers(keep_counts, self._topics)
         rule = await faults.fault(
-            order, do="error", api=_BY_POSITION, error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
+            call, do="error", api=_BY_POSITION, error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
         )
         try:
-            await order.run_on_brokers(_observe, self, True)
+            await call.run_on_brokers(_observe, self, True)
             yield
         finally:
-            await faults.clear(order, id=rule["id"])
-            await order.run_on_brokers(_observe, self, False)
+            await faults.clear(call, id=rule["id"])
+            await call.run_on_brokers(_observe, self, False)
 
-    async def await_aware(self, order: ControlCall) -> int:
+    async def await_aware(self, call: ControlCall) -> int:
         """Wait until the members have rejoined or are overdue. Return how many have noticed that they were expelled."""
-        clock, sizes = order.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
+        clock, sizes = call.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
         deadlines_ms = {member: clock.monotonic_ms() + ms + SILENCE_MS for member, ms in self._intervals_ms.items()}
 
         async def check() -> int:
             # Members rejoin with new member ids, so count them by group.
             rejoined = Counter(
-                group_id for members in await order.run_on_brokers(sessions.members) for group_id, _ in members
+                group_id for members in await call.run_on_brokers(group_timers.members) for group_id, _ in members
             )
             missing = [member for member in deadlines_ms if rejoined[member[0]] < sizes[member[0]]]
             now_ms = clock.monotonic_ms()
@@ -251,10 +251,10 @@ class FormerMembers:
                     )
             return len(deadlines_ms) - len(self._unaware.intersection(missing))
 
-        return await order.retry(check)
+        return await call.retry(check)
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in OF_MEMBERS
+        return context.api_key in MEMBER_APIS
 
     def began(self, call: Call) -> None:
         """Only responses matter."""
@@ -267,31 +267,31 @@ class FormerMembers:
                 self._unaware.discard((request.group_id, request.member_id))
 
 
-def _groups(inside: NodeContext) -> Work[set[str]]:
-    members = yield from sessions.members(inside)
-    return inside.broker.groups.dissolved | {group_id for group_id, _ in members}
+def _groups(context: NodeContext) -> Work[set[str]]:
+    members = yield from group_timers.members(context)
+    return context.broker.groups.dissolved | {group_id for group_id, _ in members}
 
 
-def _intervals_ms(inside: NodeContext) -> Work[dict[MemberKey, float]]:
+def _intervals_ms(context: NodeContext) -> Work[dict[MemberKey, float]]:
     yield
-    tracker = inside.singleton(MemberTracker)
+    tracker = context.singleton(MemberTracker)
     return {member: tracker.interval_ms(member) for member in sorted(tracker.expected())}
 
 
-def _observe(inside: NodeContext, observer: FormerMembers, is_on: bool) -> Work[None]:
-    inside.broker.observe(observer, is_on)
+def _observe(context: NodeContext, observer: FormerMembers, is_on: bool) -> Work[None]:
+    context.broker.observe(observer, is_on)
     yield
 
 
-def _expel_all(inside: NodeContext, former: Collection[str]) -> Work[None]:
+def _expel_all(context: NodeContext, former: Collection[str]) -> Work[None]:
     """Remove the members that the snapshot contains.
 
     Members of the `former` groups get UNKNOWN_MEMBER_ID from now on, even if their group is not in the snapshot.
     """
-    broker, runtime = inside.broker, inside.broker.groups.runtime
-    yield from check_loaded(inside)
+    broker, runtime = context.broker, context.broker.groups.runtime
+    yield from check_loaded(context)
     broker.groups.dissolved.update(former)
     for group_id in [key for shard in runtime.shards for key, group in shard.groups.items() if group.members]:
-        remove_members(inside, group_id)
-        yield from commit(inside, group_id, lambda _: Decision(None))
+        remove_members(context, group_id)
+        yield from commit(context, group_id, lambda _: Decision(None))
     broker.groups.events.clear()

@@ -1,0 +1,174 @@
+"""The `reset` control: returns the cluster to its state after startup, while clients stay connected.
+
+Client requests are held while topics and groups are replaced, so no client sees an intermediate state. Produce requests
+stay held until the expelled members have dropped their positions, because these members would otherwise read the new
+records twice. The internal topics are kept, so that clients keep their coordinators.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from klamm.client import groups, topics
+from klamm.control.baseline import Baseline, Keep, kept_kinds, restore_metadata
+from klamm.control.call import ControlCall
+from klamm.control.errors import CONFLICT, ControlError, NotYet
+from klamm.control.groups import commit, group_of, remove_members
+from klamm.control.member_tracker import MemberTracker
+from klamm.control.node_context import NodeContext
+from klamm.control.rollback import sequences
+from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.hold import hold_requests, released_at_exit
+from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
+from klamm.control.rollback.recreated_topics import remember_topics
+from klamm.control.rollback.schema_ids import reserve_schema_ids
+from klamm.control.seeding import Seed, create_seed
+from klamm.control.topics import DeletedTopics
+from klamm.kproto import apis, errors
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.steps import Work
+from klamm.server.topic_listing import INTERNAL_TOPICS
+
+_HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new records twice: call reset again"
+
+
+async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
+    await call.require_all_brokers(includes_stopped=True)
+    await call.run_on_brokers(_check_deletable)
+    cluster, seed = call.cluster, call.cluster.seed or Seed()
+    async with released_at_exit(call):
+        await drain_transactions(call, GRACE_MS, GRACE_MS)
+        held_since_ms = cluster.clock.monotonic_ms()
+        await hold_requests(call, None)
+        for forget in list(cluster.on_reset.values()):
+            await forget(call)
+        await call.wait_for_metadata()
+        await restore_metadata(call, cluster.singleton(Baseline), kept_kinds(keep))
+        await call.wait_for_metadata()
+        aborted = await abort_transactions(call)
+        await reserve_schema_ids(call)
+        deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed))
+        await hold_requests(call, held_for_members(seed))
+        held_ms = cluster.clock.monotonic_ms() - held_since_ms
+        await call.retry(lambda: call.run_on_brokers(_check_aware, held_ms))
+        await create_seed(Seed(records=seed.records), call)
+        await call.retry(lambda: call.run_on_brokers(_finish))
+    await call.wait_for_metadata()
+    return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=deleted_groups)
+
+
+def held_for_members(seed: Seed) -> list[int]:
+    """Return the APIs that stay held while members rejoin.
+
+    With seed records, ListOffsets is held too, so that a consumer at `latest` starts after those records.
+    """
+    return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
+
+
+async def _replace_state(call: ControlCall, seed: Seed) -> tuple[set[str], set[str]]:
+    """Replace topics, groups and schemas. Returns the names of the deleted topics and groups."""
+    deleted_topics, deleted_groups = await _replace_topics(call, seed), set[str]()
+    await call.retry(partial(_dissolve_groups, call, deleted_groups))
+    await create_seed(Seed(schemas=seed.schemas), call)
+    return deleted_topics, deleted_groups
+
+
+async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
+    """Delete all topics and create the declared ones. Returns the names of the deleted topics."""
+    counts = {topic.name: max(topic.partitions, 0) for topic in seed.topics}
+    await call.retry(partial(remember_topics, call, counts))
+    await call.cluster.run_on_running_brokers(sequences.watch_sequences)
+    deleted: set[str] = set()
+
+    async def delete() -> None:
+        names = await call.run_on_any_broker(_topic_names)
+        deleted.update(names)  # before the request, whose response can be lost
+        await call.run_on_any_broker(_delete_topics, names)
+
+    await call.retry(delete)
+    call.cluster.singleton(DeletedTopics).names.update(deleted)
+    await call.wait_for_metadata()
+    last_sequences = sequences.merged(await call.cluster.run_on_running_brokers(sequences.read_sequences))
+    await create_seed(Seed(seed.topics), call)
+    await sequences.carry_over(call, last_sequences, {})
+    return deleted
+
+
+async def _dissolve_groups(call: ControlCall, done: set[str]) -> None:
+    """Expel the members of all groups and delete the groups, skipping those in `done`.
+
+    A retry must not repeat a group, because members that have already rejoined belong to the next test.
+    """
+    for node in call.brokers:
+        has_members = await call.run_on(node, _groups)
+        # Tell all brokers, because the coordinator can move before the next heartbeat.
+        await call.run_on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
+        for group_id in has_members:
+            if group_id not in done:
+                await call.run_on(node, _dissolve, group_id)
+                done.add(group_id)
+
+
+def _check_deletable(context: NodeContext) -> Work[None]:
+    """Refuse the reset before anything changes if delete.topic.enable is false.
+
+    If only a separate controller has that setting, the reset fails later, when it deletes the topics.
+    """
+    if not context.broker.config.bool("delete.topic.enable") and (names := (yield from _topic_names(context))):
+        raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
+
+
+def _topic_names(context: NodeContext) -> Work[list[str]]:
+    yield
+    return [name for name in context.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]
+
+
+def _delete_topics(context: NodeContext, names: list[str]) -> Work[None]:
+    if names:
+        yield from context.run(topics.delete_topics(names, if_exists=True))
+
+
+def _note_dissolved(context: NodeContext, group_ids: list[str]) -> Work[None]:
+    context.broker.groups.dissolved.update(group_ids)
+    yield
+
+
+def _groups(context: NodeContext) -> Work[dict[str, bool]]:
+    """Return, for each group of this broker, whether it has members."""
+    yield
+    runtime = context.broker.groups.runtime
+    if runtime.is_loading:
+        raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
+    return {group_id: not group.is_empty for shard in runtime.shards for group_id, group in shard.groups.items()}
+
+
+def _dissolve(context: NodeContext, group_id: str) -> Work[None]:
+    try:
+        is_share = group_of(context, group_id).type_name == groups.SHARE
+        if remove_members(context, group_id):
+            context.broker.groups.dissolved.add(group_id)
+        if is_share:  # the share coordinator has state of the group too
+            yield from context.run(groups.delete_group(group_id))
+        else:
+            yield from commit(context, group_id, lambda shard: shard.listing.delete_groups([group_id]))
+    except KafkaError as error:
+        # If a member has already rejoined, its share group stays. The offsets were deleted with their topics.
+        if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP):
+            raise
+
+
+def _check_aware(context: NodeContext, held_ms: float) -> Work[None]:
+    """Raise NotYet until the expelled members have noticed. Until then, they keep reading from their old positions."""
+    yield
+    for group_id, member_id in context.singleton(MemberTracker).unaware(held_ms):
+        raise NotYet(
+            f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"
+        )
+
+
+def _finish(context: NodeContext) -> Work[None]:
+    yield
+    context.broker.groups.events.clear()
+    if "registry" in context.services and "_schemas" not in context.broker.metadata.image.topics.by_name:
+        raise NotYet("the Schema Registry has no topic")
