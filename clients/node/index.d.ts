@@ -115,7 +115,10 @@ export interface Cluster extends AsyncDisposable {
     options?: Timeout,
   ): Promise<{ expiredMembers: number; keptMembers: number; abortedTransactions: number; deletedRecords: number }>;
   snapshot(options?: Timeout): Promise<{ id: number }>;
-  restore(snapshot: { id: number } | number, options?: Timeout): Promise<{ rejoinedMembers: number }>;
+  restore(
+    snapshot: { id: number } | number,
+    options?: { details?: boolean } & Timeout,
+  ): Promise<{ rejoinedMembers: number; clusterId?: string; deleted?: { topics: string[] }; text?: string }>;
   /** Runs a control by its name. */
   control(name: string, args?: Record<string, unknown>): Promise<unknown>;
   /** Resolves when the process has ended. It can be called again. */

@@ -14,7 +14,8 @@ from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE, open_client, parse_bootstrap, report
 from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
-from klamm.control.dispatch import CONTROLS, TIMEOUT_S
+from klamm.control.declarations import CONTROLS
+from klamm.control.dispatch import TIMEOUT_S, describe
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.node_context import CLIENT_ID
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -62,8 +63,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     if {"-h", "--help"} & set(args.arguments):
-        from klamm.control.dispatch import describe
-
         described = describe(args.name)
         print(f"klamm control {args.name}: {described['summary']}\narguments: {', '.join(described['arguments'])}")
         return 0

@@ -12,10 +12,9 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.control import group_timers
-from klamm.control.arguments import Milliseconds
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.member_tracker import MemberKey
@@ -31,6 +30,7 @@ from klamm.server.periodic_work import expire_producers
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.server.broker import Broker
 
 _STEP_MIN_MS: Final = 100
@@ -47,7 +47,7 @@ class ClusterAges:
     ages = LogAges()
 
 
-async def advance(call: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
+async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed

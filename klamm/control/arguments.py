@@ -1,4 +1,4 @@
-"""Checks the arguments of a control against the annotations of its function.
+"""Checks the arguments of a control against the annotations of its declaration, and converts them.
 
 Numbers, booleans and comma-separated lists may come as strings, as from a command line.
 """
@@ -8,14 +8,13 @@ from __future__ import annotations
 import inspect
 import math
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
-from typing import Any, Final, Literal, NewType, get_args, get_origin, get_type_hints
+from functools import partial
+from typing import Any, Final, get_args
 
+from klamm.control.declarations import KeptKind, NodeAction
 from klamm.control.errors import BAD_ARGUMENT, ControlError
-
-Milliseconds = NewType("Milliseconds", int)
-"""A duration argument. The caller passes seconds, a timedelta or a string such as "90s"."""
 
 _UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _PART: Final = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS_MS)}) *"
@@ -23,7 +22,7 @@ _DURATION_MAX_MS: Final = 36_500 * _UNITS_MS["d"]
 _INT_MAX: Final = (1 << 63) - 1
 
 
-def duration_ms(name: str, value: object) -> Milliseconds:
+def duration_ms(name: str, value: object) -> int:
     """Convert seconds, a timedelta, or a string such as "90s" or "1h30m" to milliseconds. Raises ControlError."""
     total_ms = math.nan
     if isinstance(value, timedelta):
@@ -38,57 +37,89 @@ def duration_ms(name: str, value: object) -> Milliseconds:
     if not 0 <= total_ms <= _DURATION_MAX_MS:
         expected = f"seconds, or a duration such as 90s or 8d ({', '.join(_UNITS_MS)}), from 0 to 100 years"
         raise _refused(name, expected, value)
-    return Milliseconds(round(total_ms))
+    return round(total_ms)
 
 
-def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter]:
-    """Those after the order."""
-    return list(inspect.signature(function).parameters.values())[1:]
+def checked_arguments(
+    control: str, parameters: Sequence[inspect.Parameter], given: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the converted arguments for a control's implementation, including the defaults. Raises ControlError.
 
-
-def checked(control: str, function: Callable[..., Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """The arguments for the function. It checks those itself that it takes with `**`. Raises ControlError."""
-    parameters, types = parameters_of(function), get_type_hints(function)
+    A control with a `**` parameter gets its optional arguments as they were given, and checks them itself.
+    """
     named = {each.name: each for each in parameters if each.kind is not each.VAR_KEYWORD}
-    if len(named) == len(parameters) and (unknown := sorted(given.keys() - named.keys())):
+    if len(named) < len(parameters):
+        named = {name: each for name, each in named.items() if each.default is each.empty}
+    elif unknown := sorted(given.keys() - named.keys()):
         known = ", ".join((*named, "timeout"))
         raise ControlError(BAD_ARGUMENT, f"{control} has no argument {unknown[0]!r}; it takes {known}")
+    arguments = dict(given)
     for name, parameter in named.items():
-        if parameter.default is parameter.empty and name not in given:
+        if name in given:
+            arguments[name] = CONVERTERS[parameter.annotation.removesuffix(" | None")](name, given[name])
+        elif parameter.default is parameter.empty:
             raise ControlError(BAD_ARGUMENT, f"{control} needs the argument {name}")
-    return {name: _converted(name, value, types[name]) if name in named else value for name, value in given.items()}
+        else:
+            arguments[name] = parameter.default
+    return arguments
 
 
-def _converted(name: str, value: object, kind: Any) -> object:
-    if type(None) in get_args(kind):
-        (kind,) = (each for each in get_args(kind) if each is not type(None))
-    if kind is Milliseconds:
-        return duration_ms(name, value)
-    if get_origin(kind) is Literal:
-        if not isinstance(value, str) or value.lower() not in get_args(kind):
-            raise _refused(name, f"one of {', '.join(get_args(kind))}", value)
-        return value.lower()
-    if get_origin(kind) is Collection:
-        items = [each.strip() for each in value.split(",") if each.strip()] if isinstance(value, str) else value
-        if not isinstance(items, list | tuple | set | frozenset):
-            raise _refused(name, "a list", value)
-        return [_converted(f"each item of {name}", item, get_args(kind)[0]) for item in items]
-    if get_origin(kind) is Mapping:
-        if not isinstance(value, Mapping) or not all(isinstance(each, str | int | float) for each in value.values()):
-            raise _refused(name, "an object with names and values", value)
-        return {key: str(each).lower() if isinstance(each, bool) else str(each) for key, each in value.items()}
-    if kind is int:
-        number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
-        if type(number) is not int or not 0 <= number <= _INT_MAX:
-            raise _refused(name, "a whole number from 0", value)
-        return number
-    if kind is bool:
-        if str(value).lower() not in ("true", "false"):
-            raise _refused(name, "true or false", value)
-        return str(value).lower() == "true"
-    if kind is str and not (isinstance(value, str) and value and not re.search("[\ud800-\udfff]", value)):
+def _string(name: str, value: object) -> str:
+    if not isinstance(value, str) or not value or re.search("[\ud800-\udfff]", value):
         raise _refused(name, "a string that is not empty", value)
     return value
+
+
+def _whole_number(name: str, value: object) -> int:
+    number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
+    if type(number) is not int or not 0 <= number <= _INT_MAX:
+        raise _refused(name, "a whole number from 0", value)
+    return number
+
+
+def _boolean(name: str, value: object) -> bool:
+    if str(value).lower() not in ("true", "false"):
+        raise _refused(name, "true or false", value)
+    return str(value).lower() == "true"
+
+
+def _one_of(choices: Sequence[str], name: str, value: object) -> str:
+    if not isinstance(value, str) or value.lower() not in choices:
+        raise _refused(name, f"one of {', '.join(choices)}", value)
+    return value.lower()
+
+
+def _kept_kinds(name: str, value: object) -> list[str]:
+    items = [each.strip() for each in value.split(",") if each.strip()] if isinstance(value, str) else value
+    if not isinstance(items, list | tuple | set | frozenset):
+        raise _refused(name, "a list", value)
+    chosen = {_one_of((*get_args(KeptKind), "all"), f"each item of {name}", item) for item in items}
+    return [kind for kind in get_args(KeptKind) if kind in chosen or "all" in chosen]
+
+
+def _settings(name: str, value: object) -> dict[str, str]:
+    if not isinstance(value, Mapping) or not all(isinstance(each, str | int | float) for each in value.values()):
+        raise _refused(name, "an object with names and values", value)
+    return {key: str(each).lower() if isinstance(each, bool) else str(each) for key, each in value.items()}
+
+
+def _snapshot_id(name: str, value: object) -> int:
+    return _whole_number(name, value.get("id") if isinstance(value, dict) else value)
+
+
+CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
+    "str": _string,
+    "int": _whole_number,
+    "bool": _boolean,
+    "Duration": duration_ms,
+    "Settings": _settings,
+    "Keep": _kept_kinds,
+    "NodeAction": partial(_one_of, get_args(NodeAction)),
+    "FaultAction": _string,  # the rule parser checks it, with the other keys
+    "FaultHandle | int": _whole_number,
+    "results.SnapshotId | int": _snapshot_id,
+}
+"""The converter for each annotation that a declaration may use. It gets the argument's name and value."""
 
 
 def _refused(name: str, expected: str, value: object) -> ControlError:

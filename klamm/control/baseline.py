@@ -6,7 +6,7 @@ This covers settings, ACLs, quotas, SCRAM users, delegation tokens and feature l
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import NotYet
 from klamm.control.node_context import per_engine
@@ -16,14 +16,9 @@ from klamm.runtime.steps import Work, in_parts, waited
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
+    from klamm.control.declarations import KeptKind
     from klamm.control.node_context import NodeContext
     from klamm.kproto.schema import Message
-
-KeptKind = Literal["users", "acls", "quotas", "settings"]
-"""The kinds of metadata that a reset can keep. "users" includes delegation tokens, and "settings" feature levels."""
-
-Keep = Collection[Literal[KeptKind, "all"]]
-"""The type of `reset`'s argument `keep`."""
 
 _PARTS: Final[Mapping[KeptKind, tuple[str, ...]]] = {
     "users": ("scram_credentials", "delegation_tokens"),
@@ -33,10 +28,6 @@ _PARTS: Final[Mapping[KeptKind, tuple[str, ...]]] = {
 }
 """The `MetadataImage` fields that belong to each kind."""
 _RECORDS_PER_BATCH = 1000
-
-
-def kept_kinds(keep: Keep) -> list[KeptKind]:
-    return [kind for kind in _PARTS if kind in keep or "all" in keep]
 
 
 class Baseline:
@@ -61,7 +52,7 @@ def _without_topics(context: NodeContext) -> Work[MetadataImage]:
 async def restore_metadata(call: ControlCall, baseline: Baseline, keep: Collection[KeptKind]) -> None:
     async def attempt() -> None:
         if not any([await call.run_on(node, _restore, baseline.image, keep) for node in call.running]):
-            raise NotYet("the cluster has no active controller: most of the controllers must be running")
+            raise NotYet("the cluster has no active controller: a majority of the controllers must be running")
 
     if "settings" not in keep:
         await call.retry(lambda: call.run_on_any_broker(restore_features, baseline.image.features))

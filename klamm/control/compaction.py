@@ -6,7 +6,7 @@ The pass follows the usual rules (`klamm/log/cleaner/plan.py`), except that it i
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.control.advance import cleaner_of
 from klamm.control.call import ControlCall
@@ -17,12 +17,13 @@ from klamm.kproto.records import batches
 from klamm.runtime.steps import Work
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.log.partition.partition_log import PartitionLog
 
 _READ_BYTES: Final = 65536
 
 
-async def compact(call: ControlCall, *, topic: str) -> dict[str, Any]:
+async def compact(call: ControlCall, *, topic: str) -> results.Compacted:
     await call.require_all_brokers(includes_stopped=True)
     await call.wait_for_metadata()
     count = max(await call.run_on_brokers(_check_topic, topic))

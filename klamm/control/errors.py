@@ -32,6 +32,13 @@ class ControlError(ClusterError):
         return self.message
 
 
+class ControlTimeoutError(ControlError, TimeoutError):
+    """A control has timed out. The message says what it was waiting for."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.status, self.message, self.saw)  # OSError would pickle other attributes
+
+
 class NotYet(Exception):
     """Tells `ControlCall.retry` to try again. `reason` says what is missing: "group g has 1 member, not 2"."""
 

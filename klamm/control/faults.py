@@ -12,9 +12,12 @@ import itertools
 import os
 from collections import Counter
 from collections.abc import Sequence
+from datetime import timedelta
 from functools import partial
 from typing import Any, Final
 
+from klamm.control import results
+from klamm.control.arguments import duration_ms
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
@@ -41,8 +44,10 @@ _Candidates = list[tuple[int, frozenset[Item] | None]]
 """`Candidate` objects with a rule id in place of the rule, for sending between processes."""
 
 
-async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]:
+async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedRule:
     """Add a fault rule. Without `times`, it applies once, unless it has `nth` or is a `count` rule."""
+    if isinstance(delay := keys.get("ms"), timedelta) or (isinstance(delay, str) and delay.strip()[-1:].isalpha()):
+        keys["ms"] = duration_ms("ms", delay)  # a plain number is already in milliseconds
     try:
         rule = rules.checked_rule({"do": do, **keys})
     except RuleError as error:
@@ -63,7 +68,7 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]
     return {"id": rule.id}
 
 
-async def clear(call: ControlCall, *, id: int | None = None) -> dict[str, Any]:
+async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
     """Remove one fault rule, or all. Clearing a rule twice is not an error."""
     ledger = call.cluster.singleton(FaultLedger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
@@ -71,7 +76,7 @@ async def clear(call: ControlCall, *, id: int | None = None) -> dict[str, Any]:
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
-async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> dict[str, Any]:
+async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.RuleState:
     """Wait until a rule has been applied `hits` times.
 
     A hit counts once the fault has happened. For example, a request whose response is lost has been executed by then.
@@ -79,16 +84,16 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> dict[str
     ledger = call.cluster.singleton(FaultLedger)
     rule = ledger.rule(fault_id)
 
-    async def attempt() -> dict[str, Any]:
+    async def attempt() -> results.RuleState:
         applied = rule.applied
         underway = await ledger.collect_misses(call.cluster, [rule])
-        shown = ledger.describe(rule)
+        state = ledger.describe(rule)
         if applied - underway >= hits:
-            return shown
+            return state
         if rule.applied < hits and (rule.is_used_up or rule not in ledger.active):
-            state = "is used up" if rule in ledger.active else "has been removed"
-            raise ControlError(CONFLICT, f"{shown['text']}; it {state}, and cannot reach {hits}", shown)
-        raise NotYet(shown["text"] + f", of which {underway} still lack a response" * bool(underway), shown)
+            status = "is used up" if rule in ledger.active else "has been removed"
+            raise ControlError(CONFLICT, f"{state['text']}; it {status}, and cannot reach {hits}", state)
+        raise NotYet(state["text"] + f", of which {underway} still lack a response" * bool(underway), state)
 
     return await call.retry(attempt)
 
@@ -204,13 +209,13 @@ class FaultLedger:
                 kept[1].update(dict.fromkeys(others))
         return underway
 
-    async def describe_since(self, cluster: ControlledCluster, time_ms: int) -> list[dict[str, Any]]:
+    async def describe_since(self, cluster: ControlledCluster, time_ms: int) -> list[results.RuleState]:
         """Describe the rules that have been active at any time since `time_ms` and since the last reset."""
         await self.collect_misses(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
         return [self.describe(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
 
-    def describe(self, rule: Rule) -> dict[str, Any]:
+    def describe(self, rule: Rule) -> results.RuleState:
         """Describe a rule and its hits.
 
         `saw` lists requests that the rule did not match, preferably of its own APIs.
@@ -227,8 +232,15 @@ class FaultLedger:
             text += (
                 f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else 'no request of a client'}"
             )
-        counted = {"hits": rule.applied, "hits_before_reset": self._earlier_hits[rule.id]}
-        return {"id": rule.id, "rule": rule.name, **counted, "is_optional": rule.is_optional, "saw": saw, "text": text}
+        return {
+            "id": rule.id,
+            "rule": rule.name,
+            "hits": rule.applied,
+            "hits_before_reset": self._earlier_hits[rule.id],
+            "is_optional": rule.is_optional,
+            "saw": saw,
+            "text": text,
+        }
 
 
 # -- inside a broker --

@@ -20,6 +20,7 @@ from klamm.runtime.steps import Work, waited
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
+    from klamm.control import results
     from klamm.coordinators.groups.group import Group
     from klamm.coordinators.groups.group_shard import GroupShard
 
@@ -27,7 +28,7 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 
-async def expel(call: ControlCall, *, group: str, client_id: str = "*") -> dict[str, Any]:
+async def expel(call: ControlCall, *, group: str, client_id: str) -> results.Expelled:
     members = await _with_group(call, lambda: on_coordinator(call, group, expel_members, client_id))
     if not members:
         which = "" if client_id == "*" else f" with the client id {client_id}"
@@ -35,12 +36,12 @@ async def expel(call: ControlCall, *, group: str, client_id: str = "*") -> dict[
     return {"members": members}
 
 
-async def rebalance(call: ControlCall, *, group: str) -> dict[str, Any]:
+async def rebalance(call: ControlCall, *, group: str) -> results.Rebalanced:
     before = await _with_group(call, lambda: on_coordinator(call, group, _begin_rebalance))
     return {"epoch": await _with_group(call, lambda: on_coordinator(call, group, _stable_after, before))}
 
 
-async def events(call: ControlCall, *, group: str | None = None) -> list[dict[str, Any]]:
+async def events(call: ControlCall, *, group: str | None) -> list[results.GroupEvent]:
     rows = [row for of_broker in await call.run_on_brokers(_events, group) for row in of_broker]
     return sorted(rows, key=lambda row: row["time"])
 
@@ -112,20 +113,22 @@ def commit(context: NodeContext, group_id: str, command: Callable[[GroupShard], 
 
 
 @per_engine
-def expel_members(context: NodeContext, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+def expel_members(context: NodeContext, group_id: str, client_id: str = "*") -> Work[list[results.Member]]:
     """Remove the members whose client id matches the pattern, wait for the commit, and return them."""
     rows = remove_members(context, group_id, client_id)
     yield from commit(context, group_id, lambda _: Decision(None))
     return rows
 
 
-def remove_members(context: NodeContext, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
+def remove_members(context: NodeContext, group_id: str, client_id: str = "*") -> list[results.Member]:
     """Remove the matching members without waiting, so that no member can join between two removals."""
     group = group_of(context, group_id)
     if isinstance(group, ClassicGroup) and client_id == "*":
         for member_id in list(group.rebalance.pending_join):  # member ids that were issued but have not joined yet
             context.broker.groups.runtime.run(group_id, partial(_expel, group_id, member_id))
-    rows = [{"member_id": key, "client_id": each.client_id} for key, each in group.members.items()]
+    rows: list[results.Member] = [
+        {"member_id": key, "client_id": each.client_id} for key, each in group.members.items()
+    ]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
     for row in rows:
         context.singleton(MemberTracker).expelling((group_id, row["member_id"]))
@@ -164,7 +167,7 @@ def _stable_after(context: NodeContext, group_id: str, epoch: int) -> Work[int]:
     return epoch_of(group)
 
 
-def _events(context: NodeContext, group_id: str | None) -> Work[list[dict[str, Any]]]:
+def _events(context: NodeContext, group_id: str | None) -> Work[list[results.GroupEvent]]:
     yield
     return [
         {

@@ -14,10 +14,11 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.dispatch import CONTROLS, describe, run_control
+from klamm.control.declarations import CONTROLS
+from klamm.control.dispatch import describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import per_engine
-from klamm.control.records import Record
+from klamm.control.results import Record
 from klamm.http.cors import Sites
 from klamm.http.message import Handler, Request, Response, pipeline
 from klamm.http.server import HttpServer

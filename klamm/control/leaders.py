@@ -13,6 +13,7 @@ from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded, per_engine
+from klamm.control.results import Moved
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
@@ -36,12 +37,12 @@ class Placement(NamedTuple):
 async def move(
     call: ControlCall,
     *,
-    topic: str | None = None,
-    partition: int | None = None,
-    group: str | None = None,
-    transactional_id: str | None = None,
-    to: int | None = None,
-) -> dict[str, Any]:
+    topic: str | None,
+    partition: int | None,
+    group: str | None,
+    transactional_id: str | None,
+    to: int | None,
+) -> Moved:
     if [topic, group, transactional_id].count(None) != 2 or (partition is not None and topic is None):
         raise ControlError(BAD_ARGUMENT, "move takes one of: topic [partition], group, transactional_id")
     await call.wait_for_metadata()

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal
-
+from klamm.control import results
 from klamm.control.call import ControlCall
+from klamm.control.declarations import NodeAction
 from klamm.control.errors import CONFLICT, ControlError
 
 
-async def node(call: ControlCall, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
+async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
     chosen = call.node(id)
     if chosen.is_ready == (do == "start"):
         raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}")
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        call.waits_for(f"node {id} does not serve yet: most of the controllers must be running")
+        call.waits_for(f"node {id} does not serve yet: a majority of the controllers must be running")
         try:
             await call.cluster.start_node(chosen)
         except BaseException as error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from klamm.client.offsets import log_ranges
@@ -12,30 +12,18 @@ from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
+from klamm.control.results import Record
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
-from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
     from klamm.schemas.record_json import DecodedRecord
 
 
-class Record(NamedTuple):
-    """A record of a topic. `timestamp` is in milliseconds; `headers` has pairs of name and value."""
-
-    topic: str
-    partition: int
-    offset: int
-    timestamp: int
-    key: bytes | None
-    value: bytes | None
-    headers: tuple[tuple[str, bytes | None], ...]
-
-
 async def records(
-    call: ControlCall, *, topic: str, partition: int | None = None, decode: bool = False
-) -> Sequence[tuple[object, ...]]:
+    call: ControlCall, *, topic: str, partition: int | None, decode: bool
+) -> list[Record] | list[DecodedRecord]:
     if decode:
         return await call.retry(lambda: call.run_on_any_broker(_decoded_records, topic, partition))
     return await call.retry(lambda: call.run_on_any_broker(_records, topic, partition))

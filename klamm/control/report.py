@@ -22,6 +22,7 @@ from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.kproto.message_summary import TopicLookup
     from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
@@ -36,8 +37,9 @@ _TITLES: Final = {"errors": "requests with errors", "events": "events of groups"
 ReportRow = dict[str, Any]
 
 
-async def report(call: ControlCall, *, since: int = 0) -> dict[str, Any]:
+async def report(call: ControlCall, *, since: int | None) -> results.Report:
     """Report what happened after `since`, in ms since the epoch. A node's entries are lost when it stops."""
+    since = since or 0
     seen = await call.cluster.run_on_running_brokers(_seen, since)
     result: dict[str, Any] = {}
     lines: list[str] = []
@@ -60,7 +62,13 @@ async def report(call: ControlCall, *, since: int = 0) -> dict[str, Any]:
         lines += ["fault rules:"] * bool(result["faults"]) + [f"  {row['text']}" for row in result["faults"][-_SHOWN:]]
     if down := [str(node_id) for node_id, node in call.cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
-    return {**result, "text": "\n".join(lines)}
+    return {
+        "errors": result["errors"],
+        "events": result["events"],
+        "warnings": result["warnings"],
+        "faults": result["faults"],
+        "text": "\n".join(lines),
+    }
 
 
 async def begin_report(call: ControlCall) -> None:

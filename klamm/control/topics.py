@@ -7,9 +7,9 @@ of failing because it exists.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from klamm.client import configs, offsets, topics
+from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
@@ -39,10 +39,10 @@ async def create_topic(
     call: ControlCall,
     *,
     topic: str,
-    partitions: int = 1,
-    replication_factor: int | None = None,
-    config: Mapping[str, str] | None = None,
-) -> dict[str, Any]:
+    partitions: int,
+    replication_factor: int | None,
+    config: Mapping[str, str] | None,
+) -> results.CreatedTopic:
     try:
         await create(
             call, NewTopic(topic, partitions, -1 if replication_factor is None else replication_factor, config or {})

@@ -9,11 +9,12 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from klamm.client import groups, offsets
 from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
+from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
@@ -37,14 +38,14 @@ _COUNTED_MAX: Final = 10_000
 async def wait(
     call: ControlCall,
     *,
-    group: str | None = None,
-    members: int | None = None,
-    lag: int | None = None,
-    topic: str | None = None,
-    records: int | None = None,
-    fault: int | None = None,
-    hits: int | None = None,
-) -> dict[str, Any]:
+    group: str | None,
+    members: int | None,
+    lag: int | None,
+    topic: str | None,
+    records: int | None,
+    fault: int | None,
+    hits: int | None,
+) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
     given = {name for name, value in locals().items() if value is not None} - {"call"}
     if group is not None and given <= {"group", "members", "topic"}:
         return await _wait_until_stable(call, group, members, topic)
@@ -59,7 +60,7 @@ async def wait(
     raise ControlError(BAD_ARGUMENT, f"wait takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}")
 
 
-async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
+async def _existing(attempt: Awaitable[results.GroupLag]) -> results.GroupLag:
     """Await `attempt`, and turn GROUP_ID_NOT_FOUND into NotYet, because the group may be created during the wait."""
     try:
         return await attempt
@@ -112,17 +113,19 @@ class _Stable(NamedTuple):
     the members must own; all of them are assigned.
     """
 
-    shown: dict[str, Any]
+    state: results.GroupState
     changed_ms: int
     unplaced: set[tuple[str, TopicPartition]]
     awaited: set[TopicPartition]
 
 
-async def _wait_until_stable(call: ControlCall, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
+async def _wait_until_stable(
+    call: ControlCall, group_id: str, count: int | None, topic: str | None
+) -> results.GroupState:
     if count == 0 and topic is not None:
         raise ControlError(BAD_ARGUMENT, "topic has no effect with members=0: a group without members reads nothing")
 
-    async def attempt() -> dict[str, Any]:
+    async def attempt() -> results.GroupState:
         try:
             stable = await on_coordinator(call, group_id, _stable, count, topic)
         except KafkaError as error:
@@ -132,10 +135,10 @@ async def _wait_until_stable(call: ControlCall, group_id: str, count: int | None
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
         if new := await _partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
-            raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.shown)
+            raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.state)
         if stable.unplaced:
             await _check_fetched(call, group_id, stable)
-        return stable.shown
+        return stable.state
 
     try:
         await call.run_on_brokers(watch_fetches, id(call), True)
@@ -148,7 +151,7 @@ async def _wait_until_stable(call: ControlCall, group_id: str, count: int | None
 async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> None:
     """Raise NotYet unless the members have fetched the partitions for which they have no committed offset."""
     rivals: set[str] = set()
-    if stable.shown["type"] == groups.SHARE:
+    if stable.state["type"] == groups.SHARE:
         missing = {key[1] for key in stable.unplaced}.difference(*await call.run_on_brokers(_shared, group_id))
     else:
         fetched = sum(await call.run_on_brokers(fetched_since, id(call), stable.changed_ms), Counter())
@@ -164,7 +167,7 @@ async def _check_fetched(call: ControlCall, group_id: str, stable: _Stable) -> N
         )
     elif {name for name, _ in stable.awaited} - {name for name, _ in missing}:
         reason += ". If the application pauses these partitions, pass `topic` to wait for another topic only"
-    raise NotYet(reason, stable.shown)
+    raise NotYet(reason, stable.state)
 
 
 def _not_fetched(
@@ -204,7 +207,7 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     kind = yield from _group_type(context, group_id)
     described = yield from context.run(groups.describe_group(group_id, [kind]))
     members = described.members
-    shown = {
+    state: results.GroupState = {
         "group": group_id,
         "type": described.type,
         "state": described.state,
@@ -216,13 +219,13 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     }
     if len(members) != count and (count is not None or not members):
         expected = "" if count is None else f", not {count}"
-        raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", shown)
+        raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", state)
     if not members:
-        return _Stable(shown, 0, set(), set())
+        return _Stable(state, 0, set(), set())
     try:
         _check_assigned(context, described)
     except NotYet as missing:
-        raise NotYet(missing.reason, shown) from None
+        raise NotYet(missing.reason, state) from None
     held = {(each.client_id, partition) for each in members for partition in each.partitions}
     if topic is None:
         awaited = yield from _subscribed(context, group_id)
@@ -232,7 +235,7 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     free = awaited - {key[1] for key in held}
     if described.state != "Stable" or free:
         what = "its partitions" if described.state != "Stable" else partition_names(free)
-        raise NotYet(f"group {group_id} has not assigned {what}", shown)
+        raise NotYet(f"group {group_id} has not assigned {what}", state)
     committed = yield from context.run(groups.committed_offsets(group_id, described.type))
     ranges = yield from context.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
     placed = {
@@ -241,7 +244,7 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
         if start <= committed[partition_key].offset <= end
     }
     unplaced = {key for key in held if key[1] not in placed}
-    return _Stable(shown, _changed_ms(context, group_id), unplaced, awaited)
+    return _Stable(state, _changed_ms(context, group_id), unplaced, awaited)
 
 
 @per_engine
@@ -283,7 +286,7 @@ def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Wor
 # -- a lag --
 
 
-async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
+async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> results.GroupLag:
     if topic is None:
         topics = set[str]().union(*await call.run_on_brokers(former_topics, group_id))
         topics |= await on_coordinator(call, group_id, _topics_read)
@@ -303,7 +306,7 @@ def _topics_read(context: NodeContext, group_id: str) -> Work[set[str]]:
     return {name for name, _ in (*committed, *(yield from _subscribed(context, group_id)))}
 
 
-def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
+def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:
     kind = yield from _group_type(context, group_id)
     # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
     committed = yield from context.run(groups.committed_offsets(group_id, kind))
@@ -317,16 +320,16 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
                 lag, left = lags[partition], max(first, second)
                 readable = min(lag.readable, left)
                 lags[partition] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
-    rows = [
+    rows: list[results.PartitionLag] = [
         {"topic": partition[0], "partition": partition[1], "offset": lag.offset, "lag": lag.total}
         for partition, lag in lags.items()
     ]
     total = sum(lag.total for lag in lags.values())
-    shown = {"group": group_id, "lag": total, "partitions": rows}
+    state: results.GroupLag = {"group": group_id, "lag": total, "partitions": rows}
     if total > allowed:
         behind = partition_names(partition for partition, lag in lags.items() if lag.total)
-        raise NotYet("; ".join([f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]), shown)
-    return shown
+        raise NotYet("; ".join([f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]), state)
+    return state
 
 
 def _partitions(context: NodeContext, topic: str) -> Work[list[TopicPartition]]:
@@ -347,19 +350,19 @@ class _Counted(NamedTuple):
     records: int = 0
 
 
-async def _wait_for_records(call: ControlCall, topic: str, count: int) -> dict[str, Any]:
+async def _wait_for_records(call: ControlCall, topic: str, count: int) -> results.RecordCount:
     counted = _Counted()
 
-    async def attempt() -> dict[str, Any]:
+    async def attempt() -> results.RecordCount:
         nonlocal counted
         counted = await call.run_on_any_broker(_count, topic, counted)
-        shown = {"topic": topic, "records": counted.records}
+        state: results.RecordCount = {"topic": topic, "records": counted.records}
         if counted.records < count:
             reason = f"topic {topic} has {counted.records} of {count} committed records"
             if blocked := await call.run_on_any_broker(_with_open_transactions, list(counted.positions)):
                 reason += f"; an open transaction holds back records in {partition_names(blocked)}"
-            raise NotYet(reason, shown)
-        return shown
+            raise NotYet(reason, state)
+        return state
 
     return await call.retry(attempt)
 

@@ -82,7 +82,7 @@ class _KafkaCall(ControlCall):
         """
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):
-                self.waits_for("the cluster has no active controller: most of the controllers must be running")
+                self.waits_for("the cluster has no active controller: a majority of the controllers must be running")
                 await self.retry(partial(self.run_on_any_broker, _mark, rate))
                 await self.retry(partial(self.run_on_brokers, _check_mark, rate))
 

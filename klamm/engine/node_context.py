@@ -37,6 +37,7 @@ from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import real_time
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.control.consumers import ConsumerNotes
     from klamm.control.report import ReportRow
     from klamm.engine.fault_proxy import FaultProxy
@@ -250,7 +251,7 @@ class KafkaNodeContext:
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
-    def expel_members(self, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+    def expel_members(self, group_id: str, client_id: str = "*") -> Work[list[results.Member]]:
         group = yield from self.group(group_id)
         members = [each for each in group.members if fnmatchcase(each.client_id or "", client_id)]
         yield from self.run(remove_members(group, members))

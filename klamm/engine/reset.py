@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
-from klamm.control.baseline import Keep, KeptKind, kept_kinds, restore_features
+from klamm.control.baseline import restore_features
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.rollback.deletion_report import report_deletion
@@ -29,6 +29,10 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from klamm.control import results
+    from klamm.control.declarations import KeptKind
     from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
@@ -72,7 +76,7 @@ async def remember(call: ControlCall, *, has_users: bool) -> None:
     baseline.features = await call.retry(lambda: call.brokers[0].call(KafkaNodeContext.feature_levels, ()))
 
 
-async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
+async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> results.Deletion:
     cluster = call.cluster
     baseline, seed = cluster.singleton(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()
@@ -83,9 +87,9 @@ async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
         for forget in list(cluster.on_reset.values()):
             await forget(call)
         await call.wait_for_metadata()
-        if "settings" not in kept_kinds(keep):
+        if "settings" not in (keep or ()):
             await call.retry(lambda: call.run_on_any_broker(restore_features, baseline.features))
-        await _run(call, partial(_restore, baseline, kept_kinds(keep)))
+        await _run(call, partial(_restore, baseline, keep or ()))
         await _run(call, partial(_abort_transactions, aborted))
         awaited = await call.retry(lambda: call.brokers[0].call(_awaited_topics, ()))
         await _run(call, partial(_delete_topics, deleted_topics))

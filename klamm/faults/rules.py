@@ -39,6 +39,20 @@ KEYS: Final = {
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
     "whole",
 }  # fmt: skip
+_CLIENT_ERROR_NAMES: Final = {
+    "INVALID_MSG": "CORRUPT_MESSAGE",
+    "INVALID_MSG_SIZE": "INVALID_FETCH_SIZE",
+    "INVALID_REPLICATION_ASSIGNMENT": "INVALID_REPLICA_ASSIGNMENT",
+    "INVALID_TOPIC": "INVALID_TOPIC_EXCEPTION",
+    "MESSAGE_SIZE_TOO_LARGE": "MESSAGE_TOO_LARGE",
+    "MSG_SIZE_TOO_LARGE": "MESSAGE_TOO_LARGE",
+    "NOT_LEADER_FOR_PARTITION": "NOT_LEADER_OR_FOLLOWER",
+    "STALE_CTRL_EPOCH": "STALE_CONTROLLER_EPOCH",
+    "TOPIC_EXCEPTION": "INVALID_TOPIC_EXCEPTION",
+    "UNKNOWN": "UNKNOWN_SERVER_ERROR",
+    "UNKNOWN_TOPIC_OR_PART": "UNKNOWN_TOPIC_OR_PARTITION",
+}
+"""The error names that librdkafka, kafka-python and aiokafka print, where they differ from Kafka's."""
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
 
@@ -223,6 +237,7 @@ def _api_keys(value: Any) -> set[int]:
 
 def _error_code(value: Any) -> int:
     text = str(value).strip().upper()
+    text = _CLIENT_ERROR_NAMES.get(text, text)
     code = int(text) if re.fullmatch("-?[0-9]{1,5}", text) else getattr(errors, text, None)
     if not isinstance(code, int) or (
         code != errors.UNKNOWN_SERVER_ERROR and errors.info(code).name == "UNKNOWN_SERVER_ERROR"

@@ -14,9 +14,14 @@ To read the code, begin with `cluster.py`. `cluster_thread.py` runs the nodes on
 """
 
 import sys
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-__all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
+__all__ = [
+    "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError", "DecodedRecord", "Fault", "Record",
+]  # fmt: skip
+_ELSEWHERE = {"Record": "klamm.control.results", "DecodedRecord": "klamm.schemas.record_json"}
+"""The modules of the public names that `cluster.py` does not import."""
 
 prefers_child = False
 """The default for clusters without a `process` argument: run in a child process. The pytest plugin sets it."""
@@ -28,7 +33,9 @@ watchers: list[Any] = []
 """Listeners that each cluster notifies through `started`, `stopping`, `added` and `lacks`. The pytest plugin is one."""
 
 if TYPE_CHECKING:
-    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault
+    from klamm.control.results import Record
+    from klamm.schemas.record_json import DecodedRecord
+    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, ControlTimeoutError, Fault
 else:
     # Import lazily: every pytest run imports this package for the plugin, even if no test needs a cluster.
 
@@ -40,9 +47,7 @@ else:
 
         prepare()
         with collector_paused():
-            from klamm.testing import cluster
-
-        return getattr(cluster, name)
+            return getattr(import_module(_ELSEWHERE.get(name, "klamm.testing.cluster")), name)
 
     def __dir__() -> list[str]:
         # freezegun reads every attribute of every module, which would import the server.

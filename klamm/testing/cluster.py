@@ -7,15 +7,17 @@ import contextlib
 import os
 import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
+from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
 
 from klamm import testing
+from klamm.control.declarations import Controls, Duration, Settings
 from klamm.control.errors import NOT_OFFERED, TIMED_OUT
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
+from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts
@@ -24,16 +26,18 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
-from klamm.testing.controls import Controls, overridable
 from klamm.testing.faults import Fault as Fault
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
-from klamm.testing.threads import in_background, on_cancel
+from klamm.testing.threads import in_background, is_in_event_loop, on_cancel
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.engine.choice import KafkaChoice
+    from klamm.testing.aio import AsyncControls
     from klamm.testing.cluster_process import ClusterProcess
+
+R = TypeVar("R")
 
 _SETTLE_PARTITION_S: Final = 0.05
 """The extra time allowed for each partition that a broker has to create, for busy machines."""
@@ -42,6 +46,25 @@ _CLIENT_ID: Final = "klamm-node-test"
 """The client id of `Cluster`'s own requests. It marks them as a node's, so no fault rule applies to them."""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """With a lower limit on open files, the cluster runs in a child process so that it cannot exhaust the test's."""
+
+
+class overridable(Generic[R]):
+    """Like a read-only property, but an instance can set an attribute of that name.
+
+    Subclasses and fixtures set attributes such as `engine` and `registry_url` for their own use.
+    """
+
+    def __init__(self, getter: Callable[[Any], R]) -> None:
+        self._getter, self.__doc__ = getter, getter.__doc__
+
+    @overload
+    def __get__(self, instance: None, owner: type | None = None) -> Self: ...
+
+    @overload
+    def __get__(self, instance: object, owner: type | None = None) -> R: ...
+
+    def __get__(self, instance: object, owner: type | None = None) -> R | Self:
+        return self if instance is None else self._getter(instance)
 
 
 class InvalidArgumentError(ClusterError, ValueError):
@@ -138,29 +161,57 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
-class Cluster(Controls):
-    """Brokers that are ready when the `with` block begins, and completely removed when it ends.
+class Cluster(Controls[Fault]):
+    """A Kafka cluster for a test. It is ready when the `with` block begins, and is removed when the block ends.
 
-    The arguments are those of `klamm start`. `config`: Kafka's settings; they override the profile. `brokers`: their
-    number; the ids are 1, 2, ..., and 101, 102, ... for separate `controllers`. `process=True` runs each node as a
-    child process, and False in this one. By default they run in this one if they can share it, and otherwise together
-    in one child. `data_dir`: a directory for the data; by default it is in memory, and with `process=True` in a
-    temporary directory. `port`: the first broker's. `secure`: what clients need, such as "tls,scram"; see
-    `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
-    `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS". `control`: the same for a port
-    with the controls, for other processes. `topics`, `seed`: what exists from the start, as in ["orders:6"].
-    `http_origins`, `http_hosts`: other web sites that may use the services, and further host names of these.
-    `engine`: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". That comes from the `provider` "containers" or
-    "jars", or from the installation in `kafka_home`. By default all three are those of pytest's options.
+    Numbers can also be given as strings, for example from an environment variable.
 
-    Numbers can be strings, as from an environment variable. Raises ClusterError if a node does not start. The error
-    for an invalid argument is both a ClusterError and a ValueError.
+    Args:
+        config: Kafka settings for all nodes. They override the profile.
+        data_dir: A directory for the data, which is kept afterwards. By default the data is in memory, or in a
+            temporary directory with `process=True`.
+        process: True runs each node as a child process, and False runs all nodes in this process. By default they
+            run in this process if possible, and otherwise together in one child process, for example under gevent.
+        port: The first broker's port. By default, free ports are chosen.
+        brokers: The number of brokers. Their ids are 1, 2, and so on.
+        controllers: The number of separate controllers, with the ids 101, 102, and so on. By default, the brokers
+            are also the controllers.
+        secure: The security that clients need, such as "tls,scram". `client_config` has the matching settings.
+        profile: The set of default settings. "test" is tuned for fast tests, and "kafka" has Kafka's defaults.
+        registry: Start a Schema Registry: True for a free port, or a port number.
+        rest: Start the REST API: True for a free port, or a port number.
+        metrics: Serve Prometheus metrics: True for a free port, or a port number.
+        console: Serve the web console: True for a free port, or a port number.
+        http: Serve all four HTTP services on one port: True for a free port, or a port number.
+        http_origins: The origins whose web pages may use the HTTP services, such as "http://localhost:3000".
+        http_hosts: Additional host names under which browsers reach the HTTP services.
+        release_version: The Kafka release whose feature levels a new cluster gets, such as "3.9".
+        features: Single feature levels for a new cluster, such as `{"group.version": 0}`.
+        api_versions: Offer only the API versions of a Kafka release, or limit single APIs as in "Fetch=11".
+        faults: Fault rules that apply from startup, such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS".
+        control: Open a control port for other processes: True for a free port, a port number, or "host:port".
+        topics: The topics to create at startup and after each reset, as in `["orders:6"]` or `{"orders": 6}`.
+        seed: A file with topics, schemas and records to create at startup and after each reset.
+        engine: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". The default is pytest's `--klamm-engine`.
+        provider: Where Apache Kafka comes from: "containers", "jars" or "auto".
+        kafka_home: The directory of a Kafka installation to run instead.
+
+    Raises:
+        ValueError: An argument is invalid. The error is also a `ClusterError`.
+        ClusterError: A node did not start. This is raised by `start` or the `with` statement.
+
+    Example:
+        ```python
+        with Cluster(brokers=3, topics={"orders": 6}) as cluster:
+            run_my_producer(cluster.bootstrap_servers)
+            cluster.wait(topic="orders", records=10)
+        ```
     """
 
     def __init__(
         self,
         *,
-        config: Mapping[str, str | int | bool] | None = None,
+        config: Settings | None = None,
         data_dir: str | os.PathLike[str] | None = None,
         process: bool | None = None,
         port: int | str = 0,
@@ -221,6 +272,11 @@ class Cluster(Controls):
         """The id of the process that started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
 
+    def __repr__(self) -> str:
+        state = "not running" if self._host is None else f"at {self.bootstrap_servers}"
+        brokers = self._spec.brokers or 1
+        return f"<Cluster of {brokers} {self.engine} broker{'s' * (brokers != 1)}, {state}>"
+
     def _needs_child_process(self) -> bool:
         """Return whether the cluster must run in a child process.
 
@@ -249,6 +305,13 @@ class Cluster(Controls):
         if self._host is None:
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._host
+
+    @overridable
+    def aio(self) -> AsyncControls:
+        """The controls as coroutines, so that an async test's clients keep running: `await cluster.aio.wait(...)`."""
+        from klamm.testing.aio import AsyncControls
+
+        return AsyncControls(self)
 
     @overridable
     def engine(self) -> str:
@@ -385,19 +448,45 @@ class Cluster(Controls):
     ) -> None:
         await in_background(self.stop, is_cleanup=True)
 
-    def create_topic(
+    def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
         self,
-        name: str,
+        topic: str | None = None,
         partitions: int = 1,
         *,
         replication_factor: int | None = None,
-        config: Mapping[str, str] | None = None,
+        config: Settings | None = None,
+        timeout: Duration | None = None,
+        name: str | None = None,
     ) -> None:
         """Create a topic, and wait until every broker knows it and every leader accepts records.
 
-        The default replication factor is `default.replication.factor`: the number of brokers, at most three. Raises
-        KafkaError.
+        Args:
+            topic: The topic's name.
+            partitions: The number of partitions.
+            replication_factor: The number of replicas. The default is the number of brokers, but at most 3.
+            config: The topic's settings.
+            timeout: How long to wait. By default it is 30 seconds, plus a little for each partition.
+            name: Another keyword for `topic`.
+
+        Raises:
+            KafkaError: Kafka's error, such as TOPIC_ALREADY_EXISTS.
+            ControlTimeoutError: The topic was not ready in time.
+
+        Example:
+            ```python
+            cluster.create_topic("orders", 6, config={"cleanup.policy": "compact"})
+            ```
         """
+        from klamm.control.arguments import duration_ms
+
+        if (topic is None) == (name is None):
+            raise TypeError("create_topic() needs the topic's name, either as `topic` or as `name`")
+        timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
+        given = {"partitions": partitions, "replication_factor": replication_factor, "timeout": timeout_s}
+        self._create_topic(topic or name or "", {**given, "config": setting_texts(config or {})})
+
+    def _create_topic(self, name: str, given: Mapping[str, Any]) -> None:
+        """Create a topic with a CreateTopics request, which also works in a forked child and raises Kafka's errors."""
         from klamm.client import offsets, topics
 
         def is_applied(client: Client, node_id: int) -> bool:
@@ -407,17 +496,19 @@ class Cluster(Controls):
             led = [(name, row.index) for row in rows if row.leader_id == node_id]  # a broker creates its logs gradually
             return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
 
-        replicas = -1 if replication_factor is None else replication_factor
-        settings = setting_texts(config or {})
+        partitions, replicas = given["partitions"], given["replication_factor"]
         creation = topics.create_topic(
-            name, partitions=partitions, replication_factor=replicas, config=settings.items()
+            name,
+            partitions=partitions,
+            replication_factor=-1 if replicas is None else replicas,
+            config=given["config"].items(),
         )
-        given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
+        timeout_s = TIMEOUT_S + _SETTLE_PARTITION_S * partitions if given["timeout"] is None else given["timeout"]
         if self._kafka is not None and os.getpid() == self._owner:
             # Only the control can tell the test's own topic from one that a client has auto-created.
             with contextlib.suppress(ControlError):  # the request below raises Kafka's error
                 self.control("create_topic", topic=name, **given)
-                self._await_everywhere(is_applied, partitions)
+                self._await_topic(name, is_applied, timeout_s)
                 return
         try:
             with self._client() as client:
@@ -429,7 +520,7 @@ class Cluster(Controls):
                 self.control("create_topic", topic=name, **given)
             except ControlError as refusal:
                 raise (refusal if refusal.status == TIMED_OUT else error) from None
-        self._await_everywhere(is_applied, partitions)
+        self._await_topic(name, is_applied, timeout_s)
 
     def topics(self) -> list[str]:
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
@@ -454,7 +545,17 @@ class Cluster(Controls):
                 return row.leader_id
         raise NoSuchPartition(topic, partition)
 
+    def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
+        if name == "reset":
+            keep = testing.reset_keeps if arguments.get("keep") is None else arguments["keep"]
+            arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
+        result = self.control(
+            name, **{key: each.id if isinstance(each, Fault) else each for key, each in arguments.items()}
+        )
+        return Fault(self, result["id"]) if name == "fault" else result
+
     def control(self, name: str, /, **arguments: Any) -> Any:
+        """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
         host = self._running()
         if os.getpid() != self._owner:
             if name == "reset":
@@ -469,6 +570,11 @@ class Cluster(Controls):
             except ControlError as error:
                 if error.status == NOT_OFFERED:
                     _skip(error.message)
+                elif error.status == TIMED_OUT and is_in_event_loop():
+                    error.add_note(
+                        f"This call blocked the test's event loop, so async clients could not run meanwhile: "
+                        f"use `await cluster.aio.{name}(...)`"
+                    )
                 raise
 
     def _client(self) -> Client:
@@ -477,16 +583,17 @@ class Cluster(Controls):
                 return node._connect()
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
-    def _await_everywhere(self, condition: Callable[[Client, int], bool], partitions: int = 0) -> None:
-        """Wait until `condition(client, node_id)` is true for every running broker."""
+    def _await_topic(self, name: str, is_applied: Callable[[Client, int], bool], timeout_s: float) -> None:
+        """Wait until `is_applied(client, node_id)` is true for every running broker."""
+        deadline = real_time.monotonic() + timeout_s
         for node in self._brokers:
-            deadline = real_time.monotonic() + TIMEOUT_S + _SETTLE_PARTITION_S * partitions
             while node.is_running:
                 with node._connect() as client:
-                    if condition(client, node.node_id):
+                    if is_applied(client, node.node_id):
                         break
                 if real_time.monotonic() > deadline:
-                    raise ClusterError(f"node {node.node_id} did not apply the change in time")
+                    reason = f"topic {name} exists, but is not ready on broker {node.node_id}"
+                    raise ControlTimeoutError(TIMED_OUT, f"create_topic timed out after {timeout_s:g} s: {reason}")
                 real_time.sleep(_POLL_S)
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInfo, NodeInProcess
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
@@ -35,8 +36,6 @@ if TYPE_CHECKING:
 _real_lock: Final = threading.Lock
 TIMEOUT_S: Final = 30.0
 _KAFKA_TIMEOUT_S: Final = 60.0
-_RUN_TO_THE_END: Final = frozenset({"reset", "restore", "advance", "compact", "node", "fault", "clear"})
-"""The controls that a cancellation does not interrupt: they change the cluster in several steps."""
 _QUICK: Final[Mapping[str, str]] = {
     # Kafka's default timeouts allow for a network, but these nodes share a machine.
     "controller.quorum.election.timeout.ms": "60",
@@ -141,7 +140,8 @@ class ClusterThread:
         """Run a control, and return its result. Raises ControlError."""
         from klamm.control.dispatch import run_control
 
-        return self._call(run_control(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
+        is_cancellable = name in CONTROLS and CONTROLS[name].is_cancellable
+        return self._call(run_control(self._controlled, name, arguments), is_cancellable=is_cancellable)
 
     @property
     def _controlled(self) -> ControlledCluster:

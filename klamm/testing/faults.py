@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 from klamm import testing
 from klamm.control.errors import ClusterError
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
-    from klamm.testing.controls import Controls
+    from klamm.control.declarations import Controls
+    from klamm.control.results import RuleState
 
 
 class Fault:
@@ -29,23 +30,23 @@ class Fault:
         ```
     """
 
-    def __init__(self, cluster: Controls, rule_id: int) -> None:
+    def __init__(self, cluster: Controls[Fault], rule_id: int) -> None:
         self.cluster, self.id = cluster, rule_id
         self.has_block = False
-        self._removed: dict[str, Any] | None = None
+        self._removed: RuleState | None = None
         for watcher in testing.watchers:
             watcher.added(self)
 
     def __repr__(self) -> str:
         return f"<Fault {self.id}>"
 
-    def _state(self) -> dict[str, Any]:
+    def _state(self) -> RuleState:
         return self._removed or self.cluster.wait(fault=self.id, hits=0)
 
     @property
     def hits(self) -> int:
         """The number of requests to which the rule was applied, in the whole cluster."""
-        return int(self._state()["hits"])
+        return self._state()["hits"]
 
     def clear(self) -> int:
         """Remove the rule, release the requests that it holds or delays, and return its hits. Can be called again."""
@@ -56,7 +57,7 @@ class Fault:
     def failure(self) -> str:
         """Return an explanation if a required rule was never applied, and otherwise an empty string."""
         state = self._state()
-        return "" if state["hits"] or state["hits_before_reset"] or state["is_optional"] else str(state["text"])
+        return "" if state["hits"] or state["hits_before_reset"] or state["is_optional"] else state["text"]
 
     def __enter__(self) -> Self:
         self.has_block = True

@@ -11,7 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
-from klamm.control.errors import ClusterError, ControlError
+from klamm.control.errors import TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -55,5 +55,6 @@ def call(host: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str
             f"{name} got no response, as the parent process may have stopped the cluster: {error}"
         ) from None
     if response.status != 200:
-        raise ControlError(response.status, result["error"], result.get("saw"))
+        error_class = ControlTimeoutError if response.status == TIMED_OUT else ControlError
+        raise error_class(response.status, result["error"], result.get("saw"))
     return result

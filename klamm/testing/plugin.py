@@ -92,7 +92,7 @@ def _reset_keeps(config: pytest.Config) -> list[str]:
     names = (" ".join(config.getini("klamm_reset_keep")) if given is None else given).replace(",", " ").lower().split()
     if not names:
         return []
-    from klamm.control.baseline import KeptKind
+    from klamm.control.declarations import KeptKind
 
     known = get_args(KeptKind)
     if unknown := sorted(set(names) - {*known, "all"}):

@@ -80,6 +80,11 @@ async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) 
         raise
 
 
+def is_in_event_loop() -> bool:
+    """Return whether the calling thread is running an asyncio or trio task."""
+    return _is_in_asyncio() or _running_trio() is not None
+
+
 def _is_in_asyncio() -> bool:
     with contextlib.suppress(RuntimeError):
         return bool(asyncio.get_running_loop())

@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from klamm.cli.main import main
-from klamm.control.dispatch import CONTROLS
+from klamm.control.declarations import CONTROLS
 from klamm.testing import Cluster, ClusterError
 from tests.control.members import cluster_id_of, produce
 

@@ -86,3 +86,10 @@ def test_the_older_name_of_a_side() -> None:
 def test_a_file_that_has_no_rules(text: str) -> None:
     with pytest.raises(RuleError):
         read_rules(text, is_json=False)
+
+
+def test_an_error_can_have_the_name_that_librdkafka_prints():
+    from confluent_kafka import KafkaError
+
+    for name in ("NOT_LEADER_FOR_PARTITION", "UNKNOWN_TOPIC_OR_PART", "MSG_SIZE_TOO_LARGE", "INVALID_MSG", "UNKNOWN"):
+        assert parse_rule(f"do=error,error={name}").error == getattr(KafkaError, name)

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,18 +11,12 @@ import pytest
 from compat.features.installation.programs import run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
-from klamm.control.dispatch import CONTROLS
-from klamm.faults.rules import KEYS
-from klamm.launch.spec import ClusterSpec
 
 MODULE = ROOT / "clients/go"
 
 
-def test_it_has_the_version_and_all_options_and_controls():
+def test_the_version_is_that_of_klamm():
     assert f'const Version = "{__version__}"' in (MODULE / "cluster.go").read_text()
-    tags = re.findall(r'json:"(\w+)', (MODULE / "options.go").read_text())
-    assert {*tags, "restart", "ms"} == {*ClusterSpec._fields, *KEYS}
-    assert set(re.findall(r'\(ctx, (?:c, )?"(\w+)"', (MODULE / "controls.go").read_text())) == set(CONTROLS)
 
 
 @pytest.fixture(scope="module")

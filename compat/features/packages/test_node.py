@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,24 +11,13 @@ import pytest
 from compat.features.installation.programs import run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
-from klamm.control.dispatch import CONTROLS
-from klamm.faults.rules import KEYS
-from klamm.launch.spec import ClusterSpec
 
 PACKAGE = ROOT / "clients/node"
 READ_ONLY = ["--mount", "--map-root-user", "sh", "-c", '"$0" --bind -o ro "$1" "$1" && shift && exec "$@"']
 
 
-def members(interface):
-    body = re.search(rf"^export interface {interface} .*?^}}", (PACKAGE / "index.d.ts").read_text(), re.M | re.S)[0]
-    return {re.sub("[A-Z]", r"_\g<0>", name).lower() for name in re.findall(r"^  (\w+)[?(]", body, re.M)}
-
-
-def test_it_has_the_version_and_all_options_and_controls():
+def test_the_version_is_that_of_klamm():
     assert json.loads((PACKAGE / "package.json").read_text())["version"] == __version__
-    assert members("Options") ^ set(ClusterSpec._fields) == {"restart", "start_timeout"}
-    assert members("RuleKeys") ^ KEYS == {"do"}
-    assert members("Cluster") ^ set(CONTROLS) == {"control", "stop"}
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.control.call import ControlCall
 
 log = logging.getLogger("klamm.control.deletion_report")  # a released name, which users configure
@@ -16,7 +17,7 @@ _NAMES_MAX: Final = 10
 
 def report_deletion(
     call: ControlCall, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
-) -> dict[str, Any]:
+) -> results.Deletion:
     """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
 
     `aborted` has the transactional ids of aborted transactions.

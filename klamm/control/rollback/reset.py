@@ -7,12 +7,15 @@ records twice. The internal topics are kept, so that clients keep their coordina
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from klamm.client import groups, topics
-from klamm.control.baseline import Baseline, Keep, kept_kinds, restore_metadata
+from klamm.control import results
+from klamm.control.baseline import Baseline, restore_metadata
 from klamm.control.call import ControlCall
+from klamm.control.declarations import KeptKind
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
 from klamm.control.member_tracker import MemberTracker
@@ -33,7 +36,7 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new records twice: call reset again"
 
 
-async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
+async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> results.Deletion:
     await call.require_all_brokers(includes_stopped=True)
     await call.run_on_brokers(_check_deletable)
     cluster, seed = call.cluster, call.cluster.seed or Seed()
@@ -44,7 +47,7 @@ async def reset(call: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
         for forget in list(cluster.on_reset.values()):
             await forget(call)
         await call.wait_for_metadata()
-        await restore_metadata(call, cluster.singleton(Baseline), kept_kinds(keep))
+        await restore_metadata(call, cluster.singleton(Baseline), keep or ())
         await call.wait_for_metadata()
         aborted = await abort_transactions(call)
         await reserve_schema_ids(call)

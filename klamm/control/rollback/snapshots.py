@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Protocol, cast
 
 from klamm.control.advance import ClusterAges, remember_ages
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
@@ -34,6 +34,7 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.control import results
     from klamm.coordinators.transactions.transaction import Transaction
     from klamm.server.node import Node as Server
 
@@ -61,7 +62,7 @@ class Snapshots:
         self.epochs: dict[TopicPartition, int] = {}
 
 
-async def snapshot(call: ControlCall) -> dict[str, Any]:
+async def snapshot(call: ControlCall) -> results.SnapshotId:
     nodes = await _nodes_in_memory(call, "snapshot")
 
     async def take() -> Snapshot:
@@ -86,7 +87,7 @@ async def snapshot(call: ControlCall) -> dict[str, Any]:
     return {"id": len(taken)}
 
 
-async def restore(call: ControlCall, *, id: int, details: bool = False) -> dict[str, Any]:
+async def restore(call: ControlCall, *, id: int, details: bool) -> results.Restored:
     nodes, snapshots = await _nodes_in_memory(call, "restore"), call.cluster.singleton(Snapshots)
     if not 1 <= id <= len(snapshots.taken):
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
@@ -120,10 +121,10 @@ async def restore(call: ControlCall, *, id: int, details: bool = False) -> dict[
                 members = await restore_fixups.FormerMembers.of(call)
                 await reserve_schema_ids(call)
                 known = await call.uninterrupted(replace_nodes())
-        result = {"rejoined_members": await members.await_aware(call)}
+        rejoined = await members.await_aware(call)
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
     deletion = report_deletion(call, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS)
-    return result | deletion if details else result
+    return {"rejoined_members": rejoined, **deletion} if details else {"rejoined_members": rejoined}
 
 
 async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:

@@ -1,0 +1,90 @@
+"""The packages for Java, Node and Go offer every declared control, cluster option and rule key, with all arguments."""
+
+import re
+from collections import defaultdict
+
+import pytest
+
+from compat.harness.kafka_jars import ROOT
+from klamm.control.declarations import CONTROLS
+from klamm.faults.rules import KEYS
+from klamm.launch.spec import ClusterSpec
+
+JAVA = ROOT / "clients/jvm/core/src/main/java/dev/klamm"
+NODE = ROOT / "clients/node"
+GO = ROOT / "clients/go"
+
+NOT_OFFERED = {
+    # Their `restore` returns nothing, so it has no use for details.
+    "java": {("restore", "details")},
+    "go": {("restore", "details")},
+    "node": set(),
+}
+
+
+def snake_case(name):
+    return re.sub("[A-Z]", r"_\g<0>", name).lower()
+
+
+def typescript_interface(name):
+    source = re.sub(r"/\*.*?\*/", "", (NODE / "index.d.ts").read_text(), flags=re.S)
+    return re.search(rf"^export interface {name} .*?^}}", source, re.M | re.S)[0]
+
+
+def typescript_members(interface):
+    return {snake_case(name) for name in re.findall(r"^  (\w+)[?(]", typescript_interface(interface), re.M)}
+
+
+def java_controls():
+    arguments = defaultdict(set, fault=set())
+    source = (JAVA / "Controls.java").read_text() + (JAVA / "Fault.java").read_text()
+    for name, rest in re.findall(r'\b(?:call|rows)\("(\w+)"([^;]*?)\)(?:[;.)]|, ")', source):
+        arguments[name] |= set(re.findall(r'"(\w+)",', rest))
+    return arguments
+
+
+def go_controls():
+    arguments = defaultdict(set)
+    source = (GO / "controls.go").read_text().replace("c.move(ctx, Args{", 'c.Control(ctx, "move", Args{')
+    for name, rest in re.findall(r'\(ctx, (?:c, )?"(\w+)", (Args\{.*?\}|\w+)', source, re.S):
+        arguments[name] |= set(re.findall(r'"(\w+)":', rest))
+    arguments["move"] |= set(re.findall(r'args\["(\w+)"\] =', source))
+    return arguments
+
+
+def node_controls():
+    """The names in each method's TypeScript parameters, and those that index.js gives to positional parameters."""
+    arguments = defaultdict(set)
+    for name, parameters in re.findall(r"^  (\w+)\((.*?)\): Promise", typescript_interface("Cluster"), re.M | re.S):
+        for options in re.findall(r"\{(.*?)\}", parameters, re.S):
+            arguments[snake_case(name)] |= {snake_case(each) for each in re.findall(r"(\w+)\??:", options)}
+    for name, rest in re.findall(r'this\.control\("(\w+)", (\{.*?\}|\w+)', (NODE / "index.js").read_text()):
+        arguments[name] |= set(re.findall(r"[{,] (\w+)(?=[:,])", rest))
+    return arguments
+
+
+@pytest.mark.parametrize(("language", "read"), [("java", java_controls), ("node", node_controls), ("go", go_controls)])
+def test_controls(language, read):
+    offered = read()
+    assert offered.keys() == CONTROLS.keys()
+    declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
+    differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
+    assert {each for each in differences if each[0] != "fault" and each[1] != "timeout"} == NOT_OFFERED[language]
+
+
+def test_cluster_options():
+    options = set(ClusterSpec._fields) - {"restart"}  # only `klamm start` restarts nodes
+    services = re.search(r"enum Service \{\s*(.*?);", (JAVA / "Service.java").read_text())[1].lower().split(", ")
+    java = re.findall(r'\b(?:with|adding|merging)\("(\w+)"', (JAVA / "Options.java").read_text())
+    assert {*java, *services} == options
+    assert typescript_members("Options") == options | {"start_timeout"}
+    go = re.search(r"type Options struct \{.*?\n\}", (GO / "options.go").read_text(), re.S)[0]
+    assert set(re.findall(r'json:"(\w+)', go)) == options
+
+
+def test_rule_keys():
+    java = set(re.findall(r'(?:with\(|\.of\(|", )"(\w+)",', (JAVA / "Rule.java").read_text()))
+    assert KEYS - java == {"connection", "name", "seed"}  # these need `Rule.with`
+    assert typescript_members("RuleKeys") == KEYS - {"do"}
+    go = re.search(r"type Rule struct \{.*?\n\}", (GO / "options.go").read_text(), re.S)[0]
+    assert set(re.findall(r'json:"(\w+)', go)) == KEYS - {"ms"}  # `Delay` is a time.Duration
