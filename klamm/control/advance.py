@@ -174,8 +174,7 @@ def _check_taken_over(context: NodeContext, down: Collection[int]) -> Work[None]
     yield from check_loaded(context)
 
 
-def _leader_epochs(context: NodeContext) -> Work[dict[PartitionKey, int]]:
-    yield
+def _leader_epochs(context: NodeContext) -> dict[PartitionKey, int]:
     topics = context.broker.metadata.image.topics.by_id.values()
     return {(each.topic_id, index): row.leader_epoch for each in topics for index, row in each.partitions.items()}
 
@@ -276,7 +275,6 @@ def _clean_logs(context: NodeContext) -> Work[None]:
     cleaner_of(broker).wake()
 
 
-def _check_compacted(context: NodeContext) -> Work[None]:
-    yield
+def _check_compacted(context: NodeContext) -> None:
     if not cleaner_of(context.broker).has_caught_up:
         raise NotYet(f"broker {context.broker.node_id} is compacting logs")

@@ -42,8 +42,7 @@ async def remember_metadata(call: ControlCall) -> None:
     )
 
 
-def _without_topics(context: NodeContext) -> Work[MetadataImage]:
-    yield
+def _without_topics(context: NodeContext) -> MetadataImage:
     image = context.broker.metadata.image
     configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
     return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
@@ -59,7 +58,7 @@ async def restore_metadata(call: ControlCall, baseline: Baseline, keep: Collecti
     await call.retry(attempt)
 
 
-@per_engine
+@per_engine(lambda engine: engine.feature_levels)
 def _feature_levels(context: NodeContext) -> Work[Mapping[str, int]]:
     yield from ()
     return context.broker.metadata.image.features

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.kproto import errors
@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 P = ParamSpec("P")
-InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], Work[R]]"
+InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], R]"
+"""A function to run inside a node. If it waits or does long work in steps, it is a generator and R is a `Work`."""
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
@@ -205,17 +206,29 @@ class ControlCall:
             raise ControlError(NOT_FOUND, f"there is no node {node_id} under control; the nodes are {known}")
         return self.cluster.nodes[node_id]
 
-    async def run_on(self, node: ControlledNode, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    @overload
+    async def run_on(
+        self, node: ControlledNode, function: InNode[P, Work[R]], *arguments: P.args, **_: P.kwargs
+    ) -> R: ...
+    @overload
+    async def run_on(self, node: ControlledNode, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R: ...
+    async def run_on(self, node: ControlledNode, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> Any:
         """Run a function inside `node`, and return its result or raise its exception. Pass arguments by position."""
-        result: R = await node.call(function, arguments)
-        return result
+        return await node.call(function, arguments)
 
-    async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    @overload
+    async def run_on_any_broker(self, function: InNode[P, Work[R]], *arguments: P.args, **_: P.kwargs) -> R: ...
+    @overload
+    async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R: ...
+    async def run_on_any_broker(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> Any:
         """Run a function inside one running broker, and return its result."""
-        result: R = await self.brokers[0].call(function, arguments)
-        return result
+        return await self.brokers[0].call(function, arguments)
 
-    async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
+    @overload
+    async def run_on_brokers(self, function: InNode[P, Work[R]], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
+    @overload
+    async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
+    async def run_on_brokers(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> list[Any]:
         """Run a function inside all running brokers concurrently, and return their results."""
         return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
 
@@ -301,8 +314,7 @@ def admit_clients(context: NodeContext) -> Work[None]:
     yield
 
 
-def _metadata_offset(context: NodeContext) -> Work[int]:
-    yield
+def _metadata_offset(context: NodeContext) -> int:
     return context.broker.metadata.current_offset
 
 
@@ -312,8 +324,7 @@ def _applied(context: NodeContext, offset: int) -> Work[None]:
     yield context.broker.replicas.applied()
 
 
-def _registered_brokers(context: NodeContext) -> Work[dict[int, bool]]:
+def _registered_brokers(context: NodeContext) -> dict[int, bool]:
     """Return whether each registered broker is running, by its id."""
-    yield
     cluster = context.broker.metadata.image.cluster
     return {node_id: node_id in cluster.unfenced for node_id in cluster.brokers}

@@ -51,9 +51,8 @@ async def compact(call: ControlCall, *, topic: str) -> results.Compacted:
 # -- inside a broker --
 
 
-def _check_topic(context: NodeContext, topic: str) -> Work[int]:
+def _check_topic(context: NodeContext, topic: str) -> int:
     """Check that the topic exists and can be compacted, and return its partition count."""
-    yield
     broker, image = context.broker, context.broker.metadata.image
     if topic not in image.topics.by_name:
         raise ControlError(NOT_FOUND, f"topic {topic} does not exist")
@@ -93,12 +92,11 @@ def _roll(context: NodeContext, topic: str) -> Work[None]:
             yield log.flush()
 
 
-def _request_passes(context: NodeContext, topic: str) -> Work[None]:
+def _request_passes(context: NodeContext, topic: str) -> None:
     """Ask the cleaner to compact the topic's logs, once all records in their closed segments are committed.
 
     The cleaner skips a segment that has even one record above the high watermark.
     """
-    yield
     broker, logs = context.broker, _logs(context, topic)
     for log in logs:
         if log.high_watermark < log.active_segment.base_offset:
@@ -107,8 +105,7 @@ def _request_passes(context: NodeContext, topic: str) -> Work[None]:
         cleaner_of(broker).order((topic, log.partition))
 
 
-def _check_done(context: NodeContext, topic: str) -> Work[None]:
-    yield
+def _check_done(context: NodeContext, topic: str) -> None:
     broker, cleaner = context.broker, cleaner_of(context.broker)
     for log in _logs(context, topic):
         key = topic, log.partition

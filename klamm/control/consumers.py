@@ -17,6 +17,7 @@ from klamm.kproto.errors import ProtocolError
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
     from klamm.control.call import ControlCall
+    from klamm.control.engine_interface import ConsumerFacts
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
@@ -103,20 +104,18 @@ async def _forget(call: ControlCall) -> None:
     await call.run_on_brokers(_forget_subscriptions)
 
 
-@per_engine
-def _observe_consumers(context: NodeContext) -> Work[None]:
+@per_engine(lambda engine: engine.observe_consumers)
+def _observe_consumers(context: NodeContext) -> None:
     context.broker.observe(context.singleton(ConsumerObserver), True)
-    yield
 
 
-@per_engine
-def consumer_notes(context: NodeContext) -> ConsumerNotes:
+@per_engine(lambda engine: engine.consumer_notes)
+def consumer_notes(context: NodeContext) -> ConsumerFacts:
     return context.singleton(ConsumerObserver).notes
 
 
-def _forget_subscriptions(context: NodeContext) -> Work[None]:
+def _forget_subscriptions(context: NodeContext) -> None:
     consumer_notes(context).topics.clear()
-    yield
 
 
 def former_topics(context: NodeContext, group_id: str) -> Work[list[str]]:

@@ -19,6 +19,7 @@ from typing import Any, Final
 from klamm.control import results
 from klamm.control.arguments import duration_ms
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.faults import rules
@@ -104,7 +105,7 @@ async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
     ledger.startup_rules = texts
     for rule in rules.broker_rules(texts):
         ledger.add(rule)
-    for counts in await cluster.run_on_running_brokers(_counts):  # clients can connect before all nodes are ready
+    for counts in await cluster.run_on_running_brokers(_rule_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
@@ -164,9 +165,9 @@ class FaultLedger:
     async def install(self, cluster: ControlledCluster) -> None:
         """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
         cluster.on_reset["faults"] = self._reset
-        cluster.repeated["faults"] = _install, (self.active, os.getpid())
+        cluster.repeated["faults"] = _install_rules, (self.active, os.getpid())
         cluster.on_rules()
-        are_copies = await cluster.run_on_running_brokers(_install, self.active, os.getpid())
+        are_copies = await cluster.run_on_running_brokers(_install_rules, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
             for node in cluster.brokers:
                 if node.serving.node_id not in self._counting:
@@ -201,7 +202,7 @@ class FaultLedger:
     async def collect_misses(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
         """Collect the requests that missed these rules, for `describe`. Return the number of hits still in progress."""
         underway = 0
-        for rows in await cluster.run_on_running_brokers(_look, [rule.id for rule in chosen]):
+        for rows in await cluster.run_on_running_brokers(_rule_misses, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
                 kept = self._misses.setdefault(rule_id, ({}, {}))
@@ -271,8 +272,8 @@ class _Undecided:
         return reply
 
 
-@per_engine
-def _install(context: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+@per_engine(lambda engine: engine.install_rules)
+def _install_rules(context: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
     """Install the rules in a broker. Return True if the broker is in a child process, and so has only copies."""
     faults, is_child = faults_of(context.broker), os.getpid() != owner_pid
     if is_child:
@@ -302,14 +303,16 @@ def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list
     return [[(rule.id, items) for rule, items in candidates] for candidates, _ in undecided.sent]
 
 
-@per_engine
-def _counts(context: NodeContext) -> Work[list[tuple[int, int]]]:
-    yield
+@per_engine(lambda engine: engine.rule_counts)
+def _rule_counts(context: NodeContext) -> list[tuple[int, int]]:
     return [(rule.matched, rule.applied) for rule in faults_of(context.broker).rules]
 
 
-@per_engine
-def _look(context: NodeContext, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
-    yield
+@per_engine(lambda engine: engine.rule_misses)
+def _rule_misses(context: NodeContext, rule_ids: Sequence[int]) -> list[RuleMisses]:
     faults = faults_of(context.broker)
-    return [(rule.id, faults.underway[rule.id], *faults.misses(rule)) for rule in faults.rules if rule.id in rule_ids]
+    return [
+        RuleMisses(rule.id, faults.underway[rule.id], *faults.misses(rule))
+        for rule in faults.rules
+        if rule.id in rule_ids
+    ]

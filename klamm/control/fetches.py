@@ -6,10 +6,10 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.consumers import consumer_notes
+from klamm.control.engine_interface import PartitionReader
 from klamm.control.node_context import per_engine
 from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
-from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Mapping
@@ -21,14 +21,6 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.network.call import Call
     from klamm.server.network.connection import Connection
-
-
-class PartitionReader(NamedTuple):
-    """A client that reads a partition. `group_id` is None if its connection has not revealed its group."""
-
-    client_id: str
-    partition: TopicPartition
-    group_id: str | None
 
 
 class FetchTracker:
@@ -84,18 +76,18 @@ class FetchTracker:
         self._began_ms.clear()
 
 
-@per_engine
-def watch_fetches(context: NodeContext, wait: int, is_on: bool) -> Work[None]:
+@per_engine(lambda engine: engine.watch_fetches)
+def watch_fetches(context: NodeContext, wait: int, is_on: bool) -> None:
     """Start or stop tracking fetches for the wait with the id `wait`. Tracking makes Fetch requests slower."""
     fetches = context.singleton(FetchTracker)
     (fetches.waits.add if is_on else fetches.waits.discard)(wait)
     context.broker.observe(fetches, bool(fetches.waits))
     if not fetches.waits:
         fetches.forget()
-    yield
 
 
-@per_engine
+@per_engine(lambda engine: engine.fetched_since)
 def fetched_since(context: NodeContext, wait: int, time_ms: int) -> Work[Counter[PartitionReader]]:
-    yield from watch_fetches(context, wait, True)  # the broker may have restarted since the wait began
+    yield from ()
+    watch_fetches(context, wait, True)  # the broker may have restarted since the wait began
     return context.singleton(FetchTracker).since(time_ms, consumer_notes(context).groups)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVar, overload
 
 from klamm.client.operation import FindCoordinator
 from klamm.control.call import ControlCall
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 P = ParamSpec("P")
+_OnGroup: TypeAlias = "Callable[Concatenate[NodeContext, str, P], R]"
 
 
 async def expel(call: ControlCall, *, group: str, client_id: str) -> results.Expelled:
@@ -55,13 +56,17 @@ async def _with_group(call: ControlCall, attempt: Callable[[], Awaitable[R]]) ->
         raise
 
 
+@overload
 async def on_coordinator(
-    call: ControlCall,
-    group_id: str,
-    function: Callable[Concatenate[NodeContext, str, P], Work[R]],
-    *arguments: P.args,
-    **_: P.kwargs,
-) -> R:
+    call: ControlCall, group_id: str, function: _OnGroup[P, Work[R]], *arguments: P.args, **_: P.kwargs
+) -> R: ...
+@overload
+async def on_coordinator(
+    call: ControlCall, group_id: str, function: _OnGroup[P, R], *arguments: P.args, **_: P.kwargs
+) -> R: ...
+async def on_coordinator(
+    call: ControlCall, group_id: str, function: _OnGroup[P, Any], *arguments: P.args, **_: P.kwargs
+) -> Any:
     """Run a function inside the broker that coordinates the group, and return its result.
 
     Raises KafkaError, for example NOT_COORDINATOR if the coordinator has just moved.
@@ -69,8 +74,7 @@ async def on_coordinator(
     node_id = await call.run_on_any_broker(_coordinator, group_id)
     if node_id not in call.cluster.nodes:
         raise ControlError(CONFLICT, f"group {group_id} is on broker {node_id}, which was started elsewhere")
-    result: R = await call.node(node_id).call(function, (group_id, *arguments))
-    return result
+    return await call.node(node_id).call(function, (group_id, *arguments))
 
 
 # -- inside a broker --
@@ -112,8 +116,8 @@ def commit(context: NodeContext, group_id: str, command: Callable[[GroupShard], 
         raise KafkaError(code)
 
 
-@per_engine
-def expel_members(context: NodeContext, group_id: str, client_id: str = "*") -> Work[list[results.Member]]:
+@per_engine(lambda engine: engine.expel_members)
+def expel_members(context: NodeContext, group_id: str, client_id: str) -> Work[list[results.Member]]:
     """Remove the members whose client id matches the pattern, wait for the commit, and return them."""
     rows = remove_members(context, group_id, client_id)
     yield from commit(context, group_id, lambda _: Decision(None))
@@ -158,8 +162,7 @@ def check_stable(group: Group) -> None:
         raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
 
 
-def _stable_after(context: NodeContext, group_id: str, epoch: int) -> Work[int]:
-    yield
+def _stable_after(context: NodeContext, group_id: str, epoch: int) -> int:
     group = group_of(context, group_id)
     check_stable(group)
     if epoch_of(group) <= epoch:
@@ -167,8 +170,7 @@ def _stable_after(context: NodeContext, group_id: str, epoch: int) -> Work[int]:
     return epoch_of(group)
 
 
-def _events(context: NodeContext, group_id: str | None) -> Work[list[results.GroupEvent]]:
-    yield
+def _events(context: NodeContext, group_id: str | None) -> list[results.GroupEvent]:
     return [
         {
             "time": event.time_ms,

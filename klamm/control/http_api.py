@@ -146,7 +146,7 @@ class ControlPort:
         credentials = request.headers.get("authorization", ""), request.certificate
         digest = hashlib.sha256(repr(credentials).encode()).digest()
         try:
-            verdict = await self._cluster.new_call(0).run_on_any_broker(_verdict, request)
+            verdict = await self._cluster.new_call(0).run_on_any_broker(_authorize, request)
         except (ControlError, KafkaError):
             if digest in self._admitted or not self._is_protected:
                 return None
@@ -227,7 +227,7 @@ class _Gate(HttpService):
         return ALLOWED
 
 
-@per_engine
-def _verdict(context: NodeContext, request: Request) -> Work[Response]:
+@per_engine(lambda engine: engine.authorize)
+def _authorize(context: NodeContext, request: Request) -> Work[Response]:
     verdict: Response = yield from waited(context.singleton(_Gate).check(request))
     return verdict

@@ -5,12 +5,12 @@ A coordinator is the leader of an internal topic's partition, so the same steps 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.call import ControlCall
+from klamm.control.engine_interface import Placement
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded, per_engine
 from klamm.control.results import Moved
@@ -21,17 +21,6 @@ from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionRe
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
-from klamm.tuples import NamedTuple
-
-
-class Placement(NamedTuple):
-    """The leader and replicas of a partition, including a reassignment in progress."""
-
-    leader: int
-    replicas: Sequence[int]
-    isr: Sequence[int]
-    adding_replicas: Sequence[int]
-    removing_replicas: Sequence[int]
 
 
 async def move(
@@ -61,7 +50,7 @@ async def move(
     return {"leader": replicas[0]}
 
 
-@per_engine
+@per_engine(lambda engine: engine.broker_ids)
 def _broker_ids(context: NodeContext) -> Work[tuple[list[int], list[int]]]:
     """Return the ids of the unfenced brokers, and the ids of all registered brokers."""
     yield
@@ -78,7 +67,7 @@ def _check_destination(context: NodeContext, to: int | None) -> Work[None]:
         raise ControlError(status, f"{to} is not a running broker; these are {', '.join(map(str, live))}")
 
 
-@per_engine
+@per_engine(lambda engine: engine.partition_for)
 def _partition_for(context: NodeContext, topic: str, key: str) -> Work[TopicPartition]:
     broker = context.broker
     if topic not in broker.metadata.image.topics.by_name:
@@ -87,7 +76,7 @@ def _partition_for(context: NodeContext, topic: str, key: str) -> Work[TopicPart
     return topic, (broker.groups if topic == GROUP_METADATA_TOPIC else broker.transactions).partition_for(key)
 
 
-@per_engine
+@per_engine(lambda engine: engine.placement)
 def _placement(context: NodeContext, partition: TopicPartition) -> Work[Placement]:
     yield from ()
     name, index = partition

@@ -11,7 +11,6 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.call import Call
     from klamm.server.network.connection import Connection
@@ -185,6 +184,5 @@ def _is_open(connection: Connection) -> bool:
     return connection.is_open and not connection.has_eof
 
 
-def watch_members(context: NodeContext) -> Work[None]:
+def watch_members(context: NodeContext) -> None:
     context.broker.observe(context.singleton(MemberTracker), True)
-    yield

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.client.operation import Operation
+    from klamm.control.engine_interface import Engine
     from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
@@ -62,7 +63,8 @@ class NodeContext:
 
         def work() -> Work[Any]:
             yield  # so that even an immediate error arrives through the reply
-            return (yield from function(self, *arguments))
+            result = function(self, *arguments)
+            return (yield from result) if isinstance(result, Generator) else result
 
         reply = self.broker.runtime.steps.begin(work())
         assert isinstance(reply, Reply)
@@ -73,18 +75,24 @@ class NodeContext:
             self._client.close()
 
 
-def per_engine(function: Callable[Concatenate[NodeContext, P], R]) -> Callable[Concatenate[NodeContext, P], R]:
-    """For a part of a control that reads klamm's broker. With Kafka, the method of that name in `KafkaNodeContext` does
-    it.
+def per_engine(
+    method_of: Callable[[Engine], Callable[P, R]],
+) -> Callable[[Callable[Concatenate[NodeContext, P], R]], Callable[Concatenate[NodeContext, P], R]]:
+    """Mark a function that reads the internals of klamm's broker, and name its replacement on another engine.
+
+    For example: `@per_engine(lambda engine: engine.placement)`. See `engine_interface.py`.
     """
 
-    @wraps(function)
-    def call(context: NodeContext, /, *arguments: P.args, **named: P.kwargs) -> R:
-        if isinstance(context, NodeContext):
-            return function(context, *arguments, **named)
-        return getattr(context, function.__name__.lstrip("_"))(*arguments, **named)
+    def decorate(function: Callable[Concatenate[NodeContext, P], R]) -> Callable[Concatenate[NodeContext, P], R]:
+        @wraps(function)
+        def dispatch(context: NodeContext, /, *arguments: P.args, **named: P.kwargs) -> R:
+            if isinstance(context, NodeContext):
+                return function(context, *arguments, **named)
+            return method_of(context)(*arguments, **named)
 
-    return call
+        return dispatch
+
+    return decorate
 
 
 def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
@@ -97,7 +105,7 @@ def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
     return runtimes
 
 
-@per_engine
+@per_engine(lambda engine: engine.check_loaded)
 def check_loaded(context: NodeContext) -> Work[None]:
     yield
     if any(runtime.is_loading for runtime in coordinators(context.broker)):

@@ -16,13 +16,13 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.message_summary import errors_in, has_errors
 from klamm.kproto.schema import Message
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Work
 from klamm.server.network.request_counts import is_node
 from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
 
 if TYPE_CHECKING:
     from klamm.control import results
+    from klamm.control.engine_interface import ReportRow
     from klamm.kproto.message_summary import TopicLookup
     from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
@@ -34,13 +34,11 @@ _ERRORS_MAX: Final = 3
 """The number of errors that are listed for one response."""
 _TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
 
-ReportRow = dict[str, Any]
-
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
     """Report what happened after `since`, in ms since the epoch. A node's entries are lost when it stops."""
     since = since or 0
-    seen = await call.cluster.run_on_running_brokers(_seen, since)
+    seen = await call.cluster.run_on_running_brokers(_report_rows, since)
     result: dict[str, Any] = {}
     lines: list[str] = []
     for kind, title in _TITLES.items():
@@ -73,10 +71,10 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
 
 async def begin_report(call: ControlCall) -> None:
     async def forget(call: ControlCall) -> None:
-        await call.cluster.run_on_running_brokers(_forget)
+        await call.cluster.run_on_running_brokers(_clear_report)
 
     call.cluster.on_reset["report"] = forget
-    await call.cluster.repeat("report", _watch)
+    await call.cluster.repeat("report", _begin_report)
 
 
 def _without_repetitions(rows: list[ReportRow]) -> list[ReportRow]:
@@ -170,25 +168,22 @@ class _Failures:
         self.rows.append(failure_row(self._broker.clock.time_ms(), *header, result, ImageNames(self._broker)))
 
 
-@per_engine
-def _watch(context: NodeContext) -> Work[None]:
+@per_engine(lambda engine: engine.begin_report)
+def _begin_report(context: NodeContext) -> None:
     context.broker.request_counts.watch = context.singleton(_Failures).watch
     logging.getLogger("klamm").addHandler(_WARNINGS)
     _WARNINGS.loops.add(threading.get_ident())
-    yield
 
 
-@per_engine
-def _forget(context: NodeContext) -> Work[None]:
+@per_engine(lambda engine: engine.clear_report)
+def _clear_report(context: NodeContext) -> None:
     failures = context.singleton(_Failures)
     failures.rows.clear()
     failures.began_ms = real_time.time_ns() // 1_000_000 + 1
-    yield
 
 
-@per_engine
-def _seen(context: NodeContext, since_ms: int) -> Work[dict[str, list[ReportRow]]]:
-    yield
+@per_engine(lambda engine: engine.report_rows)
+def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRow]]:
     failures, others = context.singleton(_Failures), _WARNINGS.loops - {threading.get_ident()}
     events = [
         {

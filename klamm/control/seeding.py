@@ -73,7 +73,7 @@ def _partition_count(context: NodeContext, name: str) -> Work[int]:
     return len((yield from context.run(partitions_of([name]))))
 
 
-@per_engine
+@per_engine(lambda engine: engine.may_grow)
 def _may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
     """Return whether the quorum has voters that were started elsewhere. If so, more brokers may be starting too."""
     yield

@@ -85,7 +85,7 @@ def _create(context: NodeContext, new: NewTopic, validate_only: bool = False) ->
     return context.run(creation)
 
 
-@per_engine
+@per_engine(lambda engine: engine.is_automatic)
 def _is_automatic(context: NodeContext, name: str) -> Work[bool]:
     yield
     broker = context.broker

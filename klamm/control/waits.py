@@ -17,8 +17,9 @@ from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
+from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
-from klamm.control.fetches import PartitionReader, fetched_since, watch_fetches
+from klamm.control.fetches import fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.lag import explanations, lags_of, partition_names
 from klamm.control.member_tracker import MemberTracker
@@ -88,13 +89,13 @@ def _known_partitions(context: NodeContext, topics: list[str]) -> Work[list[Topi
     return context.run(find())
 
 
-@per_engine
+@per_engine(lambda engine: engine.group_type)
 def _group_type(context: NodeContext, group_id: str) -> Work[str]:
     yield from ()
     return group_of(context, group_id).type_name
 
 
-@per_engine
+@per_engine(lambda engine: engine.subscribed)
 def _subscribed(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
     yield from ()
     group, topics = group_of(context, group_id), context.broker.metadata.image.topics.by_name
@@ -194,7 +195,7 @@ def _not_fetched(
     return missing, rivals
 
 
-@per_engine
+@per_engine(lambda engine: engine.shared)
 def _shared(context: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
     """Return the partitions for which this broker has loaded the share group's start offset."""
     yield
@@ -247,17 +248,17 @@ def _stable(context: NodeContext, group_id: str, count: int | None, topic: str |
     return _Stable(state, _changed_ms(context, group_id), unplaced, awaited)
 
 
-@per_engine
+@per_engine(lambda engine: engine.epoch)
 def _epoch(context: NodeContext, group: groups.Group) -> int:
     return epoch_of(group_of(context, group.group_id))
 
 
-@per_engine
+@per_engine(lambda engine: engine.check_assigned)
 def _check_assigned(context: NodeContext, group: groups.Group) -> None:
     check_stable(group_of(context, group.group_id))
 
 
-@per_engine
+@per_engine(lambda engine: engine.changed_ms)
 def _changed_ms(context: NodeContext, group_id: str) -> int:
     events = context.broker.groups.events.after(0, group_id)
     return events[-1].time_ms if events else 0
@@ -270,7 +271,7 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     return topics
 
 
-@per_engine
+@per_engine(lambda engine: engine.readers)
 def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]:
     """Count the connected members of this broker's groups that have these client ids and partitions."""
     readers, clients = Counter[PartitionReader](), {key[0] for key in keys}

@@ -7,9 +7,9 @@ from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
-from klamm.control.fetches import PartitionReader
+from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
 from klamm.control.member_tracker import MEMBER_APIS, MemberKey
-from klamm.control.report import ReportRow, failure_row
+from klamm.control.report import failure_row
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
 from klamm.kproto import apis
@@ -83,14 +83,10 @@ class FaultProxy:
     def hold(self, api_keys: Collection[int] | None) -> None:
         self._faults.pause(api_keys)
 
-    def look(self, rule_ids: Sequence[int]) -> list[tuple[int, int, list[str], list[str]]]:
-        """Return a tuple for each rule: its id, its hits that await Kafka's response, and two lists of missed requests.
-
-        The first list has requests of the rule's APIs, and the second has other requests.
-        """
+    def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]:
         pending = Counter(each.rule for link in self._links.values() for each in link.pending)
         return [
-            (rule.id, pending[rule] * (rule.side == rules.RESPONSE), list(near), list(others))
+            RuleMisses(rule.id, pending[rule] * (rule.side == rules.RESPONSE), list(near), list(others))
             for rule, (near, others) in self._misses.items()
             if rule.id in rule_ids
         ]

@@ -23,7 +23,7 @@ from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
-    from klamm.control.report import ReportRow
+    from klamm.control.engine_interface import ReportRow
     from klamm.engine.controlled_cluster import ControlledKafka
     from klamm.engine.machine import Machine
     from klamm.engine.plan import KafkaPlan

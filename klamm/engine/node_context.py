@@ -1,7 +1,7 @@
 """The counterpart of `NodeContext` for Kafka. It sends requests to a broker, and reads what the proxies recorded.
 
 A control's functions run unchanged if they use only `run`. Those that read klamm's internals are marked `per_engine`,
-and have a method with the same name here.
+and are replaced by the methods of `Engine` here.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -17,9 +17,8 @@ from klamm.client import groups, topics
 from klamm.client.blocking import Client
 from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
 from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
+from klamm.control.engine_interface import Engine, PartitionReader, Placement, RuleMisses
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.fetches import PartitionReader
-from klamm.control.leaders import Placement
 from klamm.control.node_context import CLIENT_ID
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.runtime.partitioner import partition_for
@@ -39,7 +38,7 @@ from klamm.system import real_time
 if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.consumers import ConsumerNotes
-    from klamm.control.report import ReportRow
+    from klamm.control.engine_interface import ReportRow
     from klamm.engine.fault_proxy import FaultProxy
     from klamm.engine.node import KafkaNode
     from klamm.faults.rules import Rule
@@ -61,7 +60,7 @@ def ask(request: Any, destination: int = ANY_BROKER, newest: int | None = None) 
     return (yield Send(destination, request, newest))
 
 
-class KafkaNodeContext:
+class KafkaNodeContext(Engine):
     """The context of one function call, with its own connections. Operations run on threads, the rest in the event
     loop.
     """
@@ -79,8 +78,10 @@ class KafkaNodeContext:
         return self._node.fault_proxy
 
     async def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        work, result, running = function(self, *arguments), None, None
+        result, running = None, None
         try:
+            if not isinstance(work := function(self, *arguments), Generator):
+                return work
             while True:
                 try:
                     step = work.throw(result) if isinstance(result, Exception) else work.send(result)
@@ -205,13 +206,11 @@ class KafkaNodeContext:
     def changed_ms(self, group_id: str) -> int:
         return max(proxy.assigned_ms.get(group_id, 0) for proxy in self._cluster.fault_proxies)
 
-    def watch_fetches(self, wait: int, is_on: bool) -> Work[None]:
+    def watch_fetches(self, wait: int, is_on: bool) -> None:
         """Do nothing: the proxy always tracks fetches."""
-        yield
 
-    def observe_consumers(self) -> Work[None]:
+    def observe_consumers(self) -> None:
         """Do nothing: the proxy always takes notes."""
-        yield
 
     def consumer_notes(self) -> ConsumerNotes:
         return self._fault_proxy.consumers
@@ -251,7 +250,7 @@ class KafkaNodeContext:
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
-    def expel_members(self, group_id: str, client_id: str = "*") -> Work[list[results.Member]]:
+    def expel_members(self, group_id: str, client_id: str) -> Work[list[results.Member]]:
         group = yield from self.group(group_id)
         members = [each for each in group.members if fnmatchcase(each.client_id or "", client_id)]
         yield from self.run(remove_members(group, members))
@@ -259,7 +258,7 @@ class KafkaNodeContext:
 
     # -- fault rules, the report and the control port --
 
-    def install(self, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+    def install_rules(self, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
         self._fault_proxy.replace_rules(active)
         yield
         return False
@@ -268,30 +267,26 @@ class KafkaNodeContext:
         self._fault_proxy.hold(api_keys)
         yield
 
-    def counts(self) -> Work[list[tuple[int, int]]]:
+    def rule_counts(self) -> list[tuple[int, int]]:
         """Return no counts, because clients cannot connect before the rules are installed."""
-        yield
         return []
 
-    def look(self, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
-        yield
-        return self._fault_proxy.look(rule_ids)
+    def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]:
+        return self._fault_proxy.rule_misses(rule_ids)
 
-    def watch(self) -> Work[None]:
-        yield
+    def begin_report(self) -> None:
+        """Do nothing: the proxy always records errors."""
 
-    def forget(self) -> Work[None]:
+    def clear_report(self) -> None:
         self._cluster.began_ms = self.clock.time_ms()
-        yield
 
-    def seen(self, since_ms: int) -> Work[dict[str, list[ReportRow]]]:
-        yield
+    def report_rows(self, since_ms: int) -> dict[str, list[ReportRow]]:
         warnings = [row for node in self._cluster.kafka_nodes for row in node.warnings()]
         seen = {"errors": self._fault_proxy.failures, "events": [], "warnings": warnings}
         since_ms = max(since_ms, self._cluster.began_ms)
         return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}
 
-    def verdict(self, request: Request) -> Work[Response]:
+    def authorize(self, request: Request) -> Work[Response]:
         """Allow every request: with Kafka, only a cluster without authentication can have a control port."""
         from klamm.control.http_api import ALLOWED
 

@@ -36,7 +36,7 @@ async def released_at_exit(call: ControlCall) -> AsyncIterator[None]:
                 await hold_requests(call, ())
 
 
-@per_engine
+@per_engine(lambda engine: engine.hold)
 def _hold(context: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
     """Hold client requests of these APIs (None: all). Unless all are held, allow new transactions again."""
     faults = faults_of(context.broker)

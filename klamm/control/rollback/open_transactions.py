@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.coordinators.transactions.transaction_shard import TransactionShard
     from klamm.log.state_machine import Decision
-    from klamm.runtime.steps import Work
 
 GRACE_MS: Final = 1000
 """The age up to which a control lets a transaction finish instead of aborting it."""
@@ -51,9 +50,8 @@ async def abort_transactions(call: ControlCall) -> set[str]:
 # -- inside a broker --
 
 
-def _pause_transactions(context: NodeContext) -> Work[dict[str, float]]:
+def _pause_transactions(context: NodeContext) -> dict[str, float]:
     """Refuse new transactions, and return the age of each open transaction, by transactional id."""
-    yield
     broker = context.broker
     if not broker.has_transactions:
         return {}
@@ -65,9 +63,8 @@ def _pause_transactions(context: NodeContext) -> Work[dict[str, float]]:
     }
 
 
-def _abort_transactions(context: NodeContext) -> Work[None]:
+def _abort_transactions(context: NodeContext) -> None:
     """Abort all open transactions. The transactional ids are kept, so that producers without one are not fenced."""
-    yield
     if not context.broker.has_transactions:
         return
     runtime, pending = context.broker.transactions.runtime, []

@@ -68,20 +68,17 @@ def read_topics(context: NodeContext) -> Work[dict[str, int]]:
     return counts
 
 
-def keep_counts(context: NodeContext, counts: dict[str, int]) -> Work[None]:
+def keep_counts(context: NodeContext, counts: dict[str, int]) -> None:
     context.broker.topics.known_counts = counts
     context.singleton(_GroupWaker).read = set(counts)
-    yield
 
 
-def _leader_epochs(context: NodeContext) -> Work[dict[str, int]]:
-    yield
+def _leader_epochs(context: NodeContext) -> dict[str, int]:
     return leader_epochs(context.broker.metadata.image)
 
 
-def _keep_epochs(context: NodeContext, highest: Mapping[str, int]) -> Work[None]:
+def _keep_epochs(context: NodeContext, highest: Mapping[str, int]) -> None:
     context.singleton(_EpochRaiser).highest.update(highest)
-    yield
 
 
 class _EpochRaiser:

@@ -113,17 +113,16 @@ async def _dissolve_groups(call: ControlCall, done: set[str]) -> None:
                 done.add(group_id)
 
 
-def _check_deletable(context: NodeContext) -> Work[None]:
+def _check_deletable(context: NodeContext) -> None:
     """Refuse the reset before anything changes if delete.topic.enable is false.
 
     If only a separate controller has that setting, the reset fails later, when it deletes the topics.
     """
-    if not context.broker.config.bool("delete.topic.enable") and (names := (yield from _topic_names(context))):
+    if not context.broker.config.bool("delete.topic.enable") and (names := _topic_names(context)):
         raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
 
 
-def _topic_names(context: NodeContext) -> Work[list[str]]:
-    yield
+def _topic_names(context: NodeContext) -> list[str]:
     return [name for name in context.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]
 
 
@@ -132,14 +131,12 @@ def _delete_topics(context: NodeContext, names: list[str]) -> Work[None]:
         yield from context.run(topics.delete_topics(names, if_exists=True))
 
 
-def _note_dissolved(context: NodeContext, group_ids: list[str]) -> Work[None]:
+def _note_dissolved(context: NodeContext, group_ids: list[str]) -> None:
     context.broker.groups.dissolved.update(group_ids)
-    yield
 
 
-def _groups(context: NodeContext) -> Work[dict[str, bool]]:
+def _groups(context: NodeContext) -> dict[str, bool]:
     """Return, for each group of this broker, whether it has members."""
-    yield
     runtime = context.broker.groups.runtime
     if runtime.is_loading:
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
@@ -161,17 +158,15 @@ def _dissolve(context: NodeContext, group_id: str) -> Work[None]:
             raise
 
 
-def _check_aware(context: NodeContext, held_ms: float) -> Work[None]:
+def _check_aware(context: NodeContext, held_ms: float) -> None:
     """Raise NotYet until the expelled members have noticed. Until then, they keep reading from their old positions."""
-    yield
     for group_id, member_id in context.singleton(MemberTracker).unaware(held_ms):
         raise NotYet(
             f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"
         )
 
 
-def _finish(context: NodeContext) -> Work[None]:
-    yield
+def _finish(context: NodeContext) -> None:
     context.broker.groups.events.clear()
     if "registry" in context.services and "_schemas" not in context.broker.metadata.image.topics.by_name:
         raise NotYet("the Schema Registry has no topic")

@@ -272,15 +272,13 @@ def _groups(context: NodeContext) -> Work[set[str]]:
     return context.broker.groups.dissolved | {group_id for group_id, _ in members}
 
 
-def _intervals_ms(context: NodeContext) -> Work[dict[MemberKey, float]]:
-    yield
+def _intervals_ms(context: NodeContext) -> dict[MemberKey, float]:
     tracker = context.singleton(MemberTracker)
     return {member: tracker.interval_ms(member) for member in sorted(tracker.expected())}
 
 
-def _observe(context: NodeContext, observer: FormerMembers, is_on: bool) -> Work[None]:
+def _observe(context: NodeContext, observer: FormerMembers, is_on: bool) -> None:
     context.broker.observe(observer, is_on)
-    yield
 
 
 def _expel_all(context: NodeContext, former: Collection[str]) -> Work[None]:

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.registry.reserved_ids import ReservedIds
     from klamm.registry.service import RegistryService
-    from klamm.runtime.steps import Work
 
 
 async def reserve_schema_ids(call: ControlCall) -> None:
@@ -37,8 +36,7 @@ def _registry(context: NodeContext) -> RegistryService | None:
     return cast("RegistryService | None", context.services.get("registry"))
 
 
-def _used_ids(context: NodeContext) -> Work[ReservedIds | None]:
-    yield
+def _used_ids(context: NodeContext) -> ReservedIds | None:
     if (registry := _registry(context)) is None:
         return None
     if registry.pending_count:
@@ -46,13 +44,11 @@ def _used_ids(context: NodeContext) -> Work[ReservedIds | None]:
     return registry.used_ids()
 
 
-def _has_primary(context: NodeContext) -> Work[bool]:
-    yield
+def _has_primary(context: NodeContext) -> bool:
     topic = context.broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
     return _registry(context) is not None and topic is not None and topic.partitions[0].leader >= 0
 
 
-def _reserve(context: NodeContext, reserved: ReservedIds) -> Work[None]:
+def _reserve(context: NodeContext, reserved: ReservedIds) -> None:
     if (registry := _registry(context)) is not None:
         registry.reserved_ids.update(reserved)
-    yield

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.log.producers.producer_state import ProducerState
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
 
@@ -159,35 +158,30 @@ def _newest(entries: dict[K, V]) -> dict[K, V]:
 # -- inside a broker --
 
 
-def watch_sequences(context: NodeContext) -> Work[None]:
+def watch_sequences(context: NodeContext) -> None:
     context.singleton(BrokerSequences).watch()
-    yield
 
 
-def watcher(context: NodeContext) -> Work[BrokerSequences]:
+def watcher(context: NodeContext) -> BrokerSequences:
     """Call `watch_sequences` and return the `BrokerSequences`, so that the caller can `read` it after killing the node.
 
     This works only for nodes in the caller's process.
     """
-    yield from watch_sequences(context)
+    watch_sequences(context)
     return context.singleton(BrokerSequences)
 
 
-def read_sequences(context: NodeContext) -> Work[ByTopic]:
-    yield
+def read_sequences(context: NodeContext) -> ByTopic:
     return context.singleton(BrokerSequences).read()
 
 
-def _topic_ids(context: NodeContext) -> Work[dict[str, bytes]]:
-    yield
+def _topic_ids(context: NodeContext) -> dict[str, bytes]:
     return {name: topic.topic_id for name, topic in context.broker.metadata.image.topics.by_name.items()}
 
 
-def _carry(context: NodeContext, carried: _Carried) -> Work[None]:
+def _carry(context: NodeContext, carried: _Carried) -> None:
     context.singleton(BrokerSequences).carry(carried)
-    yield
 
 
-def _await_topics(context: NodeContext, missing: ByTopic) -> Work[None]:
+def _await_topics(context: NodeContext, missing: ByTopic) -> None:
     context.singleton(BrokerSequences).await_topics(missing)
-    yield

@@ -1,0 +1,103 @@
+"""The interface through which controls work on an engine other than klamm, which today means Apache Kafka.
+
+Most of a control's functions only send requests, and run on any engine. A function that reads the internals of klamm's
+broker is marked `per_engine`, and names the method of `Engine` that replaces it. mypy checks both sides: that the
+method has the function's signature, and that `klamm.engine.node_context.KafkaNodeContext` implements it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Collection, Hashable, Mapping, Sequence
+
+    from klamm.client.groups import Group
+    from klamm.control.results import Member
+    from klamm.faults.rules import Rule
+    from klamm.http.message import Request, Response
+    from klamm.kproto.request import TopicPartition
+    from klamm.runtime.steps import Work
+
+ReportRow: TypeAlias = dict[str, Any]
+
+
+class Placement(NamedTuple):
+    """The leader and replicas of a partition, including a reassignment in progress."""
+
+    leader: int
+    replicas: Sequence[int]
+    isr: Sequence[int]
+    adding_replicas: Sequence[int]
+    removing_replicas: Sequence[int]
+
+
+class PartitionReader(NamedTuple):
+    """A client that reads a partition. `group_id` is None if its connection has not revealed its group."""
+
+    client_id: str
+    partition: TopicPartition
+    group_id: str | None
+
+
+class RuleMisses(NamedTuple):
+    """What one broker knows about a fault rule, besides its hits.
+
+    `underway` counts the hits whose request is still being handled. `near_misses` describes requests of the rule's APIs
+    that it did not match, and `others` describes requests of other APIs.
+    """
+
+    rule_id: int
+    underway: int
+    near_misses: list[str]
+    others: list[str]
+
+
+class ConsumerFacts(Protocol):
+    """The attributes of `consumers.ConsumerNotes` that waits read."""
+
+    topics: dict[str, dict[str | bytes, None]]
+    groups: dict[Hashable, str]
+
+
+class Engine(Protocol):
+    """The `per_engine` functions of the controls, for one broker. Each is documented where klamm implements it."""
+
+    # -- topics and leaders --
+
+    def is_automatic(self, name: str) -> Work[bool]: ...
+    def may_grow(self, own_nodes: list[int]) -> Work[bool]: ...
+    def broker_ids(self) -> Work[tuple[list[int], list[int]]]: ...
+    def partition_for(self, topic: str, key: str) -> Work[TopicPartition]: ...
+    def placement(self, partition: TopicPartition) -> Work[Placement]: ...
+    def check_loaded(self) -> Work[None]: ...
+    def feature_levels(self) -> Work[Mapping[str, int]]: ...
+
+    # -- groups --
+
+    def group_type(self, group_id: str) -> Work[str]: ...
+    def subscribed(self, group_id: str) -> Work[set[TopicPartition]]: ...
+    def epoch(self, group: Group) -> int: ...
+    def check_assigned(self, group: Group) -> None: ...
+    def changed_ms(self, group_id: str) -> int: ...
+    def watch_fetches(self, wait: int, is_on: bool) -> None: ...
+    def observe_consumers(self) -> None: ...
+    def consumer_notes(self) -> ConsumerFacts: ...
+    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[PartitionReader]]: ...
+    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]: ...
+    def shared(self, group_id: str) -> Work[list[TopicPartition]]: ...
+    def expel_members(self, group_id: str, client_id: str) -> Work[list[Member]]: ...
+
+    # -- fault rules, the report and the control port --
+
+    def install_rules(self, active: Sequence[Rule], owner_pid: int) -> Work[bool]: ...
+    def hold(self, api_keys: Collection[int] | None) -> Work[None]: ...
+    def rule_counts(self) -> list[tuple[int, int]]: ...
+    def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]: ...
+    def begin_report(self) -> None: ...
+    def clear_report(self) -> None: ...
+    def report_rows(self, since_ms: int) -> dict[str, list[ReportRow]]: ...
+    def authorize(self, request: Request) -> Work[Response]: ...
