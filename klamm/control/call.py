@@ -15,7 +15,7 @@ from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
-    from klamm.control.seeding import Seed
+    from klamm.control.seed import Seed
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
@@ -122,19 +122,6 @@ class ControlledCluster:
 
     def new_call(self, timeout_s: float) -> ControlCall:
         return ControlCall(self, timeout_s)
-
-    async def begin(self) -> None:
-        """Remember the metadata at startup, and start the request observers that controls rely on."""
-        from klamm.control.baseline import remember_metadata
-        from klamm.control.consumers import watch_consumers
-        from klamm.control.member_tracker import watch_members
-        from klamm.control.report import begin_report
-
-        call = self.new_call(0)
-        await self.repeat("members", watch_members)
-        await watch_consumers(call)
-        await begin_report(call)
-        await remember_metadata(call)
 
     async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
         """Run a function inside each running broker, and return the results. Brokers that are down are skipped."""

@@ -14,28 +14,16 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.topics import DeletedTopics, NewTopic, create
+from klamm.control.seed import NewTopic, Seed
+from klamm.control.topics import DeletedTopics, create
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work, waited
-from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 
 _SERVER_ERROR: Final = 500
-
-
-class Seed(NamedTuple):
-    """The initial content of a cluster.
-
-    `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
-    uses a schema stays a dict, as for `klamm produce --json`, because it can only be encoded once the schema exists.
-    """
-
-    topics: Sequence[NewTopic] = ()
-    records: Mapping[str, Sequence[NewRecord | dict[str, Any]]] = {}
-    schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
 
 
 async def create_seed(seed: Seed, call: ControlCall) -> None:

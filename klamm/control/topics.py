@@ -13,19 +13,10 @@ from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.seed import NewTopic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
-from klamm.tuples import NamedTuple
-
-
-class NewTopic(NamedTuple):
-    """A topic to create. -1 selects the broker's default."""
-
-    name: str
-    partitions: int = -1
-    replication_factor: int = -1
-    config: Mapping[str, str] = {}
 
 
 class DeletedTopics:

@@ -63,7 +63,8 @@ class ControlledKafka(ControlledCluster):
     def new_call(self, timeout_s: float) -> ControlCall:
         return _KafkaCall(self, timeout_s)
 
-    async def begin(self) -> None:
+    async def start_observing(self) -> None:
+        """Create the users, and remember the state at startup."""
         call = self.new_call(_BEGIN_S)
         await watch_consumers(call)
         await begin_report(call)

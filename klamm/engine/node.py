@@ -24,8 +24,8 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from klamm.control.engine_interface import ReportRow
-    from klamm.engine.controlled_cluster import ControlledKafka
     from klamm.engine.machine import Machine
+    from klamm.engine.node_context import KafkaClusterState
     from klamm.engine.plan import KafkaPlan
     from klamm.kproto.message_summary import TopicNames
     from klamm.runtime.clock import Clock
@@ -92,7 +92,7 @@ class KafkaNode:
     """
 
     machine: Machine
-    controlled: ControlledKafka
+    controlled: KafkaClusterState
 
     def __init__(self, planned: KafkaPlan, clock: Clock, names: TopicNames) -> None:
         self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False

@@ -11,7 +11,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from klamm.client import groups, topics
 from klamm.client.blocking import Client
@@ -37,12 +37,15 @@ from klamm.system import real_time
 
 if TYPE_CHECKING:
     from klamm.control import results
+    from klamm.control.call import ControlledNode
     from klamm.control.consumers import ConsumerNotes
     from klamm.control.engine_interface import ReportRow
     from klamm.engine.fault_proxy import FaultProxy
-    from klamm.engine.node import KafkaNode
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response
+    from klamm.launch.node import NodeInfo
+    from klamm.launch.plan import NodePlan
+    from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
 R = TypeVar("R")
@@ -60,6 +63,32 @@ def ask(request: Any, destination: int = ANY_BROKER, newest: int | None = None) 
     return (yield Send(destination, request, newest))
 
 
+class KafkaNodeState(Protocol):
+    """The part of a `KafkaNode` that its context uses."""
+
+    plan: NodePlan
+    serving: NodeInfo
+    fault_proxy: FaultProxy | None
+    controlled: KafkaClusterState
+
+    def warnings(self) -> list[ReportRow]: ...
+
+
+class KafkaClusterState(Protocol):
+    """The part of a `ControlledKafka` that the contexts of its nodes use."""
+
+    clock: Clock
+    is_encrypted: bool
+    began_ms: int
+    fault_proxies: list[FaultProxy]
+
+    @property
+    def kafka_nodes(self) -> Sequence[KafkaNodeState]: ...
+
+    @property
+    def brokers(self) -> list[ControlledNode]: ...
+
+
 class KafkaNodeContext(Engine):
     """The context of one function call, with its own connections. Operations run on threads, the rest in the event
     loop.
@@ -67,7 +96,7 @@ class KafkaNodeContext(Engine):
 
     services: Mapping[str, Any] = {}
 
-    def __init__(self, node: KafkaNode) -> None:
+    def __init__(self, node: KafkaNodeState) -> None:
         self._node, self._cluster, self.clock = node, node.controlled, node.controlled.clock
         self.node_id = node.serving.node_id
         self._client: Client | None = None

@@ -15,7 +15,8 @@ from klamm.control.errors import NotYet
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.reset import held_for_members
-from klamm.control.seeding import Seed, create_seed
+from klamm.control.seed import Seed
+from klamm.control.seeding import create_seed
 from klamm.control.topics import DeletedTopics
 from klamm.engine.node_context import KafkaNodeContext, ask, remove_members
 from klamm.kproto import errors

@@ -91,7 +91,7 @@ class KafkaRunner(Runner):
         self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(_SEEDING_S)
         try:
             await call.wait_for_metadata()
-            await cluster.begin()
+            await cluster.start_observing()
             if self._seed is not None:
                 await create_seed(self._seed, call)
         except ControlError as error:

@@ -20,9 +20,9 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from klamm.control.seeding import Seed
+    from klamm.control.seed import Seed
+    from klamm.launch.node import NodeRunner
     from klamm.launch.plan import ClusterPlan
-    from klamm.launch.runner import NodeRunner
 
 log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure
 
@@ -38,7 +38,7 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
     cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
     cluster.on_rules = partial(_await_rules, nodes)
     if has_controls:
-        await cluster.begin()
+        await start_observing(cluster)
     if plan.spec.faults:
         from klamm.control.faults import adopt
 
@@ -49,6 +49,20 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and "broker" in node.serving.roles)
     return cluster
+
+
+async def start_observing(cluster: ControlledCluster) -> None:
+    """Remember the metadata at startup, and start the request observers that controls rely on."""
+    from klamm.control.baseline import remember_metadata
+    from klamm.control.consumers import watch_consumers
+    from klamm.control.member_tracker import watch_members
+    from klamm.control.report import begin_report
+
+    call = cluster.new_call(0)
+    await cluster.repeat("members", watch_members)
+    await watch_consumers(call)
+    await begin_report(call)
+    await remember_metadata(call)
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from klamm.control.seeding import Seed
-from klamm.control.topics import NewTopic
+from klamm.control.seed import Seed, parse_topic
 from klamm.server.config.sources.environment import CREATE_TOPICS
 
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
-
-_FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
 
 def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
@@ -36,13 +32,3 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
     topics = {topic.name: topic for topic in (parse_topic(entry, CREATE_TOPICS) for entry in entries)}
     topics |= {topic.name: topic for topic in (*seed.topics, *map(parse_topic, spec.topics))}
     return seed._replace(topics=list(topics.values()))
-
-
-def parse_topic(text: str, source: str = "--topic") -> NewTopic:
-    """Parse a topic declaration such as "orders:6:3:compact". Raises ValueError, which names `source`."""
-    name, *rest = (part.strip() for part in text.split(":"))
-    count, factor, policy = (*rest, "", "", "")[:3]
-    is_valid = re.fullmatch(r"[\w.-]+", name, re.ASCII) and len(rest) <= 3
-    if not is_valid or not all(re.fullmatch("(0*[1-9][0-9]{0,8})?", number) for number in (count, factor)):
-        raise ValueError(f"{source} must have the form {_FORM}, not {text!r}")
-    return NewTopic(name, int(count or -1), int(factor or -1), {"cleanup.policy": policy.lower()} if policy else {})

@@ -1,4 +1,7 @@
-"""Runs a node in this process. This is the only place that builds a `Node` from its plan."""
+"""The `NodeRunner` interface, and its implementation for a node in this process.
+
+This is the only place that builds a `Node` from its plan.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import logging
 import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -23,7 +26,6 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.launch.plan import NodePlan
-    from klamm.launch.runner import NodeRunner
     from klamm.log.dirs.loading import Progress
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
@@ -46,6 +48,32 @@ class NodeInfo(NamedTuple):
     roles: Sequence[str]
     cluster_id: str
     urls: Mapping[str, str]
+
+
+class NodeRunner(Protocol):
+    """Runs one node, and can restart it. `leave`, `stop` and `kill` do nothing if the node is not running."""
+
+    plan: NodePlan
+    is_ready: bool
+    serving: NodeInfo
+    """The node's id, address and URLs from its latest startup."""
+    ended: asyncio.Future[str]
+    """Resolves when the current run ends: with the reason for a failure, or with "" after a normal stop."""
+
+    async def start(self) -> None:
+        """Start the node, and wait until it serves."""
+
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        """Run a control's function inside the node, and return its result. See `klamm.control`."""
+
+    async def leave(self) -> None:
+        """Give up the node's leaderships, because all nodes are about to stop."""
+
+    async def stop(self) -> None:
+        """Stop the node cleanly: other nodes take over its leaderships before its connections close."""
+
+    async def kill(self) -> None:
+        """Stop the node immediately, without notifying other nodes and without further writes."""
 
 
 class NodeInProcess:

@@ -30,7 +30,7 @@ from klamm.server.config.values import ConfigError, Paths
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.seeding import Seed
+    from klamm.control.seed import Seed
     from klamm.launch.directories import ClusterDirectory
     from klamm.launch.ports import Ports
     from klamm.presets.preset import Preset
@@ -224,7 +224,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
 
 def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Sequence[LocalNode]) -> ClusterPlan:
     from klamm.launch.directories import ClusterDirectory, NewNode
-    from klamm.launch.services import plan_services
+    from klamm.launch.service_ports import plan_services
     from klamm.server.config.sources.local_cluster import node_ids, refuse_reserved
 
     refuse_reserved(_user_settings(common.properties or (), common.environ, common.overrides))

@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 import gc
 import sys
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.dirs.meta_properties import InvalidMetaProperties
@@ -19,8 +19,8 @@ from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
-    from klamm.launch.node import NodeInfo
-    from klamm.launch.plan import ClusterPlan, NodePlan
+    from klamm.launch.node import NodeRunner
+    from klamm.launch.plan import ClusterPlan
 
 _LEAVE_TIMEOUT_S: Final = 10.0
 
@@ -43,32 +43,6 @@ def error_text(error: BaseException) -> str:
     if isinstance(error, OSError):
         return f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}"
     return str(error.message or error) if isinstance(error, KafkaError) else str(error)
-
-
-class NodeRunner(Protocol):
-    """Runs one node, and can restart it. `leave`, `stop` and `kill` do nothing if the node is not running."""
-
-    plan: NodePlan
-    is_ready: bool
-    serving: NodeInfo
-    """The node's id, address and URLs from its latest startup."""
-    ended: asyncio.Future[str]
-    """Resolves when the current run ends: with the reason for a failure, or with "" after a normal stop."""
-
-    async def start(self) -> None:
-        """Start the node, and wait until it serves."""
-
-    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        """Run a control's function inside the node, and return its result. See `klamm.control`."""
-
-    async def leave(self) -> None:
-        """Give up the node's leaderships, because all nodes are about to stop."""
-
-    async def stop(self) -> None:
-        """Stop the node cleanly: other nodes take over its leaderships before its connections close."""
-
-    async def kill(self) -> None:
-        """Stop the node immediately, without notifying other nodes and without further writes."""
 
 
 class Runner:

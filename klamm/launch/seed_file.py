@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from datetime import date, time
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.seeding import Seed
-from klamm.control.topics import NewTopic
+from klamm.control.seed import NewTopic, Seed
 from klamm.launch.spec import setting_texts
 from klamm.schemas.exact_json import Number
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object

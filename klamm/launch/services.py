@@ -1,4 +1,4 @@
-"""Creates a node's HTTP services and assigns their ports. Each service has its own port or shares the `--http` port.
+"""Creates a node's HTTP services, and the ports that serve them.
 
 A service is imported only if it is enabled. To add one, implement `HttpService`, and add a row to `SERVICES` and a
 field to `ClusterSpec`.
@@ -6,19 +6,18 @@ field to `ClusterSpec`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from klamm.launch.spec import SERVICE_PORTS, SHARED
-from klamm.server.config.addresses import Address, address_text, parse_voters
-from klamm.server.config.sources.client_listener import advertised_host
+from klamm.launch.service_ports import first_ports
+from klamm.launch.spec import SHARED
+from klamm.server.config.addresses import Address, parse_voters
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.http.cors import Sites
     from klamm.launch.plan import NodePlan
-    from klamm.launch.ports import Ports
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
@@ -162,59 +161,3 @@ def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> 
         network = TlsNetwork(broker.config, listener.name, broker.clock)
         network.current.follow(broker, broker.config.of_listener(listener.name))
     return access, network
-
-
-# -- ports --
-
-
-def plan_services(
-    requested: Mapping[str, int | bool], brokers: Mapping[int, Address], other_ports: Collection[int], ports: Ports
-) -> tuple[dict[int, dict[str, int]], dict[str, list[str]]]:
-    """Choose the port of each service on each broker. Raises ConfigError or OSError.
-
-    `brokers` has the brokers' client addresses. Returns the ports by broker id, and the `id@host:port` lists by
-    service.
-    """
-    first = first_ports(requested, [*(address.port for address in brokers.values()), *other_ports], len(brokers))
-    by_broker = {
-        node_id: {name: ports.take(address.host, port and port + index) for name, port in first.items()}
-        for index, (node_id, address) in enumerate(brokers.items())
-    }
-    hosts = {node_id: advertised_host(address.host) for node_id, address in brokers.items()}
-    peers = {
-        name: [f"{node_id}@{address_text(hosts[node_id], own[name])}" for node_id, own in by_broker.items()]
-        for name in first
-    }
-    return by_broker, peers
-
-
-def first_ports(requested: Mapping[str, int | bool], listeners: Collection[int], brokers: int = 1) -> dict[str, int]:
-    """Return the first broker's port for each service that has its own port; 0 means any free port.
-
-    Further brokers use the following ports. `listeners` are the ports of the Kafka listeners. Raises ConfigError on a
-    conflict.
-    """
-    taken = {port: "the Kafka listener" for port in listeners if port}
-    ports = {name: _claim(name, port, taken, brokers) for name, port in requested.items() if port is not True}
-    for name, port in requested.items():
-        if port is True and (name == SHARED or SHARED not in requested):
-            ports[name] = _claim(name, _first_free(SERVICE_PORTS[name], taken, brokers), taken, brokers)
-    return ports
-
-
-def _claim(name: str, port: int, taken: dict[int, str], brokers: int) -> int:
-    if port:
-        for each in range(port, port + brokers):
-            if each in taken:
-                other = taken[each]
-                way_out = "" if SHARED in (name, other[2:]) or other[:2] != "--" else ", or --http for a common port"
-                raise ConfigError(f"--{name}", port, f"another port: {other} has {each}{way_out}")
-            taken[each] = f"--{name}"
-    return port
-
-
-def _first_free(port: int, taken: Collection[int], brokers: int) -> int:
-    """Return the first port from `port` on that begins a run of `brokers` free ports."""
-    while any(each in taken for each in range(port, port + brokers)):
-        port += 1
-    return port

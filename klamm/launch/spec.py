@@ -131,7 +131,7 @@ class ClusterSpec(NamedTuple):
         self.feature_levels()
         _ = self.control_address
         if self.topics:
-            from klamm.launch.initial_topics import parse_topic
+            from klamm.control.seed import parse_topic
 
             for text in self.topics:
                 parse_topic(text)

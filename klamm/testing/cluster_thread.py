@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
-from klamm.launch.node import NodeInfo, NodeInProcess
+from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
-from klamm.launch.runner import NodeExited, NodeRunner, Runner, error_text
+from klamm.launch.runner import NodeExited, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.running_clock import RunningClock

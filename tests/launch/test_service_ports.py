@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.launch.plan import plan_cluster
-from klamm.launch.services import first_ports
+from klamm.launch.service_ports import first_ports
 from klamm.launch.spec import ClusterSpec
 from klamm.server.config.values import ConfigError
 

@@ -17,6 +17,7 @@ from typing import Any
 from klamm.control.advance import ClusterAges
 from klamm.control.dispatch import run_control
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
+from klamm.launch.control_setup import start_observing
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from tests.sim import sim_admin, sim_faults
@@ -92,7 +93,7 @@ class ControlWorld(GroupWorld):
             await sim_admin.create_topic(self.clients[0], name, 1, self.replication_factor, config)
         while not all(node.is_ready for node in self.controlled.nodes.values()):
             await asyncio.sleep(0.05)
-        await self.controlled.begin()
+        await start_observing(self.controlled)
 
     def _add_reader(self, key: Key) -> None:
         """The processors read enough."""

@@ -15,8 +15,9 @@ from collections import Counter
 from klamm.control.call import ControlledCluster
 from klamm.control.dispatch import run_control
 from klamm.control.errors import ControlError
-from klamm.control.seeding import Seed, create_seed
-from klamm.control.topics import NewTopic
+from klamm.control.seed import NewTopic, Seed
+from klamm.control.seeding import create_seed
+from klamm.launch.control_setup import start_observing
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.network.injected_fault import hold_clients
 from tests.sim.nodes import LAYOUTS
@@ -121,7 +122,7 @@ class ResetWorld:
     async def _start(self):
         controlled = self.controlled
         await asyncio.gather(*(node.start() for node in controlled.nodes.values()))
-        await controlled.begin()
+        await start_observing(controlled)
         controlled.holds_restarted, self.cluster.optional_services = True, self._hold_clients
         config = {"cleanup.policy": "compact"}
         topics = [

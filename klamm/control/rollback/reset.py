@@ -26,7 +26,8 @@ from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.recreated_topics import remember_topics
 from klamm.control.rollback.schema_ids import reserve_schema_ids
-from klamm.control.seeding import Seed, create_seed
+from klamm.control.seed import Seed
+from klamm.control.seeding import create_seed
 from klamm.control.topics import DeletedTopics
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
