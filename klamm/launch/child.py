@@ -19,7 +19,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -31,6 +31,9 @@ from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import Property
 from klamm.system import processes
+
+if TYPE_CHECKING:
+    from klamm.control.node_context import NodeContext
 
 log = logging.getLogger("klamm.launch.child")  # in the child, __name__ is "__main__"
 
@@ -162,6 +165,36 @@ def _unpickled(text: str | bytes) -> Any:
     return pickle.loads(b64decode(text))  # safe: the pipes have only data from this module
 
 
+def _read_call(text: bytes) -> tuple[int, Callable[..., Any], Sequence[Any]]:
+    """Return the number, function and arguments of a call from the parent.
+
+    Functions are pickled by name. If klamm was upgraded while the parent was running, a name may no longer exist.
+    """
+    try:
+        call: tuple[int, Callable[..., Any], Sequence[Any]] = _unpickled(text)
+        return call
+    except (ImportError, AttributeError) as error:
+        from base64 import b64decode
+        from pickletools import genops
+
+        number = next(value for opcode, value, _ in genops(b64decode(text)) if opcode.name.startswith("BININT"))
+        return int(number or 0), _serve_without_controls, (str(error),)
+
+
+def _serve_without_controls(context: NodeContext, cause: str) -> None:
+    """Refuse a call from a parent with another version of klamm, and release the clients that wait for its controls."""
+    from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
+
+    for reason in ("", AWAITING_RULES) if "broker" in context.broker.config.roles else ():
+        faults_of(context.broker).admit_clients(reason)
+    message = (
+        f"node {context.broker.node_id} has restarted with another version of klamm ({cause}). It serves clients, "
+        "but controls and fault rules need a restart of the whole cluster"
+    )
+    log.warning("%s", message)
+    raise KafkaError(errors.BROKER_NOT_AVAILABLE, message)
+
+
 def _outcome(call: asyncio.Future[Any]) -> str:
     """Pickle the result or exception of a finished call. This never fails, because the parent is waiting for it."""
     if call.cancelled():
@@ -189,7 +222,7 @@ async def main() -> int:
             if line == b"leave":
                 spawn(node.leave(), "leave the cluster").add_done_callback(lambda _: respond("left"))
             else:
-                number, function, arguments = _unpickled(line.removeprefix(b"call "))
+                number, function, arguments = _read_call(line.removeprefix(b"call "))
                 asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
 
     def called(number: int, call: asyncio.Future[Any]) -> None:

@@ -1,11 +1,9 @@
 """Parts of a control for test_child.py. A node in a child process imports them."""
 
 
-def size_of(inside, data):
-    yield
+def size_of(context, data):
     return len(data)
 
 
-def broker_of(inside):
-    yield
-    return inside.broker
+def broker_of(context):
+    return context.broker

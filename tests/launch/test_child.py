@@ -2,13 +2,17 @@
 
 import asyncio
 import os
+import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from compat.harness.waiting import eventually
 from klamm.cli.rolling_restart import RollingRestart
+from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.child import NodeProcess
 from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
@@ -34,6 +38,29 @@ async def test_calls_of_any_size_succeed_and_failures_reach_the_caller(monkeypat
     finally:
         await node.kill()
     assert node.status == 1 and "cannot read a command from the parent process" in "\n".join(log)
+
+
+async def test_a_node_with_another_version_than_its_parent_serves_clients_and_says_why(monkeypatch):
+    def watch_members(context):
+        """Pickled under the name that it has in release 74bb4128."""
+
+    watch_members.__module__, watch_members.__qualname__ = "klamm.control.presence", "watch_members"
+    monkeypatch.setitem(sys.modules, "klamm.control.presence", SimpleNamespace(watch_members=watch_members))
+    log = []
+    (plan,) = plan_cluster(ClusterSpec(memory=True, port=0), {}).nodes
+    node = NodeProcess(plan._replace(awaits_rules=True, holds_clients=True), lambda name, line: log.append(line))
+    await node.start()
+    try:
+        async with asyncio.timeout(60):
+            for _ in range(2):
+                with pytest.raises(KafkaError, match="another version of klamm .* restart of the whole cluster"):
+                    await node.call(watch_members, [])
+            with await asyncio.to_thread(WireClient, node.serving.address) as client:
+                response = await asyncio.to_thread(client.ask_newest, MetadataRequest(topics=[]), MetadataResponse)
+            assert [broker.node_id for broker in response.brokers] == [1]
+    finally:
+        await node.stop()
+    assert "controls and fault rules need a restart" in "\n".join(log)
 
 
 async def test_a_line_above_the_limit_is_dropped_whole(caplog):
