@@ -23,7 +23,7 @@ class AsyncControls:
     def __init__(self, cluster: Any) -> None:
         for name in METHODS:
             setattr(self, name, _as_coroutine(getattr(cluster, name)))
-        add_rule = self.fault  # type: ignore[has-type]
+        add_rule = self.fault
         self.fault = wraps(add_rule)(lambda *positional, **named: PendingFault(add_rule(*positional, **named)))
 
 

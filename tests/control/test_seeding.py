@@ -28,7 +28,7 @@ records = [
 
 [[schemas]]
 subject = "a/b"
-file = "order.proto"
+file = "call.proto"
 
 [[schemas]]
 subject = "orders-value"
@@ -44,7 +44,7 @@ def versions(cluster, subject):
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
     (tmp_path / "seed.toml").write_bytes(SEED.replace("\n", "\r\n").encode("utf-16"))
-    (tmp_path / "order.proto").write_text('syntax = "proto3"; message Order {}')
+    (tmp_path / "call.proto").write_text('syntax = "proto3"; message Order {}')
     seeded = [(0, b"gone", None, ()), (1, "é".encode(), b'{"total":5}', (("source", b"seed"),))]
     options = {"seed": tmp_path / "seed.toml", "topics": {"empty": 3}, "registry": True, "data_dir": tmp_path / "data"}
 
@@ -65,25 +65,25 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
 
 
 def test_the_first_response_has_them(monkeypatch):
-    port, responses, real_plant = free_port(), [], seeding.create_seed
+    port, responses, real_create_seed = free_port(), [], seeding.create_seed
 
     def ask():
         with WireClient(f"127.0.0.1:{port}") as client:
             request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")])
             responses.append(client.ask(request, 12, MetadataResponse))
 
-    def has_request(inside):
+    def has_request(context):
         yield
-        return bool(inside.broker.request_counts.by_key)
+        return bool(context.broker.request_counts.by_key)
 
-    async def plant(seed, order):
+    async def create_seed(seed, call):
         early.start()
-        while not await order.run_on_any_broker(has_request):
+        while not await call.run_on_any_broker(has_request):
             pass
-        await real_plant(seed, order)
+        await real_create_seed(seed, call)
 
     early = threading.Thread(target=ask)
-    monkeypatch.setattr(seeding, "plant", plant)
+    monkeypatch.setattr(seeding, "create_seed", create_seed)
     with Cluster(topics=["t:4"], config={"listeners": f"PLAINTEXT://127.0.0.1:{port}"}):
         early.join()
     assert len(responses[0].topics[0].partitions) == 4

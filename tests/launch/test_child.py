@@ -53,7 +53,7 @@ async def test_a_node_with_another_version_than_its_parent_serves_clients_and_sa
     try:
         async with asyncio.timeout(60):
             for _ in range(2):
-                with pytest.raises(KafkaError, match="another version of klamm .* restart of the whole cluster"):
+                with pytest.raises(KafkaError, match=r"another version of klamm .* restart of the whole cluster"):
                     await node.call(watch_members, [])
             with await asyncio.to_thread(WireClient, node.serving.address) as client:
                 response = await asyncio.to_thread(client.ask_newest, MetadataRequest(topics=[]), MetadataResponse)
