@@ -67,9 +67,9 @@ class Journey:
         """Returns what the command has printed for people. Old nodes of Kafka are stopped when it waits for that."""
         if not self._sides or self._sides[-1].engine != engine:
             self._sides.append(HandOverOptions(engine, self.folder / f"{len(self._sides) + 1}-{engine}"))
-        options = self._sides[-1]
+        side = self._sides[-1]
         command = [*_KLAMM, "cluster", "hand-over", "-b", self.servers, *self.access, "--to", engine, *options]
-        command += ["--dir", str(options.directory), "--start", "--yes", "--json", "--timeout", str(PATIENCE_S)]
+        command += ["--dir", str(side.directory), "--start", "--yes", "--json", "--timeout", str(PATIENCE_S)]
         events: list[dict[str, Any]] = []
         with subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, text=True) as process:
             try:
@@ -83,7 +83,7 @@ class Journey:
                 process.kill()
         text = "\n".join(event["text"] for event in events)
         assert process.returncode == 0, text
-        self.nodes = new_nodes.read(options, None)
+        self.nodes = new_nodes.read(side, None)
         self.servers = ",".join(node.address for node in self.nodes if node.address)
         return text
 
