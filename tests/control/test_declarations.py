@@ -1,8 +1,10 @@
 """The declarations of the controls agree with their implementations, and give `Cluster` and `aio` their methods."""
 
+import ast
 import asyncio
 import inspect
 import pickle
+import textwrap
 from datetime import timedelta
 from typing import get_args
 
@@ -25,10 +27,16 @@ def test_an_implementation_takes_the_declared_arguments(name):
 
 
 @pytest.mark.parametrize("name", CONTROLS)
-def test_a_docstring_explains_each_argument_and_has_an_example(name):
+def test_a_docstring_explains_each_argument_and_has_a_valid_example(name):
     docstring = CONTROLS[name].method.__doc__
     assert [each.name for each in CONTROLS[name].parameters if f"{each.name}: " not in docstring] == []
-    assert f"cluster.{name}(" in docstring
+    example = ast.parse(textwrap.dedent(docstring.split("```")[1].removeprefix("python")))
+    calls = [
+        each for each in ast.walk(example) if isinstance(each, ast.Call) and ast.unparse(each.func) == f"cluster.{name}"
+    ]
+    assert calls
+    for call in calls:
+        inspect.signature(CONTROLS[name].method).bind("self", *call.args, **{each.arg: None for each in call.keywords})
 
 
 def test_the_types_of_fault_have_all_keys_and_actions_of_a_rule():

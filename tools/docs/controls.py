@@ -1,0 +1,102 @@
+"""Generates docs/reference/controls.md from the declarations in `klamm/control/declarations.py`."""
+
+from __future__ import annotations
+
+import inspect
+import re
+import textwrap
+from collections.abc import Iterator
+from typing import Final, get_args
+
+from klamm.control import results
+from klamm.control.declarations import CONTROLS, Declaration, FaultAction, NodeAction
+from klamm.engine.controlled_cluster import UNSUPPORTED
+from tools.docs.markdown import document, paragraph, table
+
+_INTRODUCTION: Final = """\
+A control changes a running cluster, inspects it, or waits for it. Each control returns when its effect holds on all
+running nodes. For an introduction, see [Waiting and inspecting](../guides/controls.md).
+
+| From | Call |
+| --- | --- |
+| Python | `cluster.expel("billing")`, or `await cluster.aio.expel("billing")` |
+| a shell | `klamm control expel billing`, or `klamm control expel group=billing` |
+| any language | `POST /control/expel` with `{"group": "billing"}` |
+
+Every control also takes a `timeout`. The default is 10 seconds, but 30 seconds for `reset` and `create_topic` in Python
+and for all controls on Apache Kafka. A duration is a number of seconds, a `timedelta`, or a string such as `"250ms"`,
+`"1h30m"` or `"8d"`."""
+
+
+def _one_of(kind: object) -> str:
+    return ", ".join(f'`"{each}"`' for each in get_args(kind))
+
+
+_TYPES: Final = {
+    "str": "string",
+    "int": "integer",
+    "bool": "boolean",
+    "Duration": "duration",
+    "Settings": "mapping",
+    "Keep": "list of strings",
+    "NodeAction": _one_of(NodeAction),
+    "FaultAction": _one_of(FaultAction),
+    "FaultHandle | int": "rule id, or a `Fault`",
+    "results.SnapshotId | int": "snapshot id",
+    "Unpack[RuleKeys]": "[rule keys](fault-rules.md)",
+}
+"""How the page names each annotation."""
+
+
+def _sections(docstring: str) -> tuple[str, dict[str, str], str]:
+    """Split a docstring into its description, the text of each argument, and its example."""
+    text, _, example = inspect.cleandoc(docstring).partition("\n\nExample:\n")
+    description, _, arguments = text.partition("\n\nArgs:\n")
+    entries = re.findall(r"^    \**(\w+): (.*(?:\n     .*)*)", arguments, re.MULTILINE)
+    return description, {name: " ".join(entry.split()) for name, entry in entries}, textwrap.dedent(example)
+
+
+def _result_lines(declaration: Declaration) -> Iterator[str]:
+    """Yield one list item for each type of result that the control can return."""
+    annotation = declaration.method.__annotations__["return"].replace("FaultHandle", "results.AddedRule")
+    for is_list, name in re.findall(r"(list\[)?results\.(\w+)", annotation):
+        result = getattr(results, name)
+        keys = ", ".join(f"`{key}`" for key in result.__annotations__)
+        text = paragraph(
+            f"{result.__doc__} {'The result is a list of these, with' if is_list else 'It has'} the keys {keys}.",
+            indent="  ",
+        )
+        yield f"- {text.lstrip()}"
+
+
+def _control(name: str, declaration: Declaration) -> Iterator[str]:
+    description, arguments, example = _sections(declaration.method.__doc__ or "")
+    yield f"## `{name}`"
+    yield from map(paragraph, description.split("\n\n"))
+    if name in UNSUPPORTED:
+        yield "This control is not available [with Apache Kafka as the engine](../guides/testing-on-kafka.md)."
+    yield example.replace("```python", "```py")  # CI would run a `python` block, but this one needs a cluster
+    rows = []
+    for each in declaration.parameters:
+        is_required = each.default is each.empty and each.kind is not each.VAR_KEYWORD
+        note = (
+            " Required."
+            if is_required
+            else ""
+            if each.default in (None, each.empty)
+            else f" Default: `{each.default}`."
+        )
+        rows.append((f"`{each.name}`", _TYPES[each.annotation.removesuffix(" | None")], arguments[each.name] + note))
+    if rows:
+        yield table(("Argument", "Type", "Description"), rows)
+    yield "Result:"
+    yield "\n".join(_result_lines(declaration))
+
+
+def page() -> str:
+    overview = [
+        (f"[`{name}`](#{name})", each.summary[0].upper() + each.summary[1:] + ".") for name, each in CONTROLS.items()
+    ]
+    blocks = [_INTRODUCTION, table(("Control", "Effect"), overview)]
+    blocks += [block for name, declaration in CONTROLS.items() for block in _control(name, declaration)]
+    return document("Controls", "`klamm/control/declarations.py`", blocks)
