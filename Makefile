@@ -69,13 +69,13 @@ docs: $(STAMP) ## build the manual as build/docs/site/index.html; fails on a bro
 	$(BIN)/zensical build --strict --config-file build/docs/zensical.toml
 
 wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
-	$(BIN)/python -m pytest compat/features/installation -p no:cacheprovider
+	$(BIN)/python -m pytest tools/release -p no:cacheprovider
 
 wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/reference/platforms.md
-	$(BIN)/python -m compat.features.installation.wheels
+	$(BIN)/python -m tools.release.wheels
 
 archives: $(STAMP) ## the archives with Python in dist/, for four platforms; needs Debian and micromamba
-	$(BIN)/python -m compat.features.installation.archives
+	$(BIN)/python -m tools.release.archives
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman
 	$(PYTHON) -m compat.image
@@ -126,8 +126,8 @@ soak-packages: $(STAMP)
 	$(BIN)/python -m pytest compat/features/packages --soak --as-root -p no:cacheprovider
 
 soak-systems: $(STAMP)
-	$(BIN)/python -m compat.installation
-	$(BIN)/python -m pytest compat/features/systems --soak --as-root
+	$(BIN)/python -m tools.release
+	$(BIN)/python -m pytest compat/features/systems tools/release --soak --as-root
 
 bench: $(STAMP) ## a short comparison with Kafka and kfake, with a plot in .cache/bench.svg; needs Java 17, Maven, Go and a C compiler
 	mkdir -p .cache

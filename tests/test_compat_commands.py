@@ -10,7 +10,7 @@ import pytest
 COMMANDS = """
     bench bench.page bench.steps cluster_kill cluster_tools compaction controller_records damage damage.corpus
     damage.page differential.recording differential.sequences disk_errors dump_log dump_log.repairing group_facts image
-    earlier_releases
+    earlier_releases installation features.installation.archives features.installation.wheels
     kafka_python.integration kfake kill_loop kit.gained kit.pages kit.planted partitions power_cut proxy.overhead
     proxy.record release rolling_restart sarama.functional scripted shared_directory shared_directory.recorded
     shared_directory.recorded_state transaction_kills

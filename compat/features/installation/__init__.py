@@ -1,5 +1,5 @@
-"""klamm as its users install it: the wheels, the lowest versions of its dependencies, and all Pythons and platforms.
+"""Keeps the released names of the commands in `tools/release/` working, such as `python -m compat.installation`."""
 
-Begin with `wheels.py`. `pythons.py` gets the interpreters, `trial.py` runs an installed broker, and `__main__.py` makes
-the table of docs/reference/platforms.md.
-"""
+from tools import release
+
+__path__ = release.__path__

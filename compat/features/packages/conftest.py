@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.installation import archives
-from compat.features.installation.pythons import this_platform
 from klamm import __version__
+from tools.release import archives
+from tools.release.pythons import this_platform
 
 _NEEDED = ("sh", "bash", "env", "dirname", "readlink", "uname", "which", "ls", "expr", "tr", "sed", "java", "mvn",
            "node", "npm", "npx", "go")  # fmt: skip

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.installation import archives, trial
-from compat.features.installation.programs import run
-from compat.features.installation.pythons import python
 from compat.features.systems import wine
 from compat.harness.kafka_jars import ROOT
+from tools.release import archives, trial
+from tools.release.programs import run
+from tools.release.pythons import python
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("micromamba", "unzip"), pytest.mark.timeout(3600)]
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.installation.programs import run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
+from tools.release.programs import run
 
 MODULE = ROOT / "clients/go"
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.installation.programs import run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
+from tools.release.programs import run
 
 PACKAGE = ROOT / "clients/node"
 READ_ONLY = ["--mount", "--map-root-user", "sh", "-c", '"$0" --bind -o ro "$1" "$1" && shift && exec "$@"']

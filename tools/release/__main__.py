@@ -1,6 +1,6 @@
 """Prints the platform table of docs/reference/platforms.md, and fails if a cell is below its level.
 
-python -m compat.installation
+python -m tools.release
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from compat.features.installation import trial
-from compat.features.installation.programs import Failed, uv
-from compat.features.installation.pythons import VERSIONS, NoPython, Platform, python
-from compat.features.installation.wheels import build_all
+from tools.release import trial
+from tools.release.programs import Failed, uv
+from tools.release.pythons import VERSIONS, NoPython, Platform, python
+from tools.release.wheels import build_all
 
 OPTIONAL = ("lz4", "zstandard", "crc32c", "uvloop")
 

@@ -1,6 +1,6 @@
 """Builds the archives that have CPython, klamm and its dependencies, on Linux for all platforms. It needs micromamba.
 
-python -m compat.features.installation.archives [--into FOLDER] [PLATFORM...]    # `make archives`; the default is dist/
+python -m tools.release.archives [--into FOLDER] [PLATFORM...]    # `make archives`; the default is dist/
 
 Beside each archive it writes `NAME.zip.files`, with a line `SIZE CRC32 PATH` for each file. The packages of clients/
 read there what a cache must have.
@@ -20,12 +20,12 @@ from importlib.metadata import distributions
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from compat.features.installation import wheels
-from compat.features.installation.programs import Failed, run, uv
-from compat.features.installation.pythons import ARM, GLIBC, MACOS, PLATFORMS, WINDOWS, X86, Platform, python
-from compat.features.installation.pythons import this_platform as here
 from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock
 from klamm import __version__
+from tools.release import wheels
+from tools.release.programs import Failed, run, uv
+from tools.release.pythons import ARM, GLIBC, MACOS, PLATFORMS, WINDOWS, X86, Platform, python
+from tools.release.pythons import this_platform as here
 
 VERSION: Final = "3.11"
 SIZE_MAX: Final = 35_000_000

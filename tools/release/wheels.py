@@ -1,6 +1,6 @@
 """Builds the pure wheel, and a native one for each platform whose Python can load it on this machine.
 
-python -m compat.features.installation.wheels [FOLDER]    # `make wheels`; the default is dist/
+python -m tools.release.wheels [FOLDER]    # `make wheels`; the default is dist/
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 import hatch_build
-from compat.features.installation.programs import Failed, run, zig
-from compat.features.installation.pythons import MACOS, PLATFORMS, WINDOWS, NoPython, Platform, Python, python
 from compat.harness.kafka_jars import ROOT
+from tools.release.programs import Failed, run, zig
+from tools.release.pythons import MACOS, PLATFORMS, WINDOWS, NoPython, Platform, Python, python
 
 _LOAD: Final = """
 import os

@@ -17,10 +17,10 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from compat.features.installation import trial, wheels
-from compat.features.installation.programs import Failed, run, uv
-from compat.features.installation.pythons import PLATFORMS, VERSIONS, python, this_platform
 from compat.harness.kafka_jars import ROOT
+from tools.release import trial, wheels
+from tools.release.programs import Failed, run, uv
+from tools.release.pythons import PLATFORMS, VERSIONS, python, this_platform
 
 HAS_COMPILER = shutil.which(os.environ.get("CC", "cc")) is not None
 

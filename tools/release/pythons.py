@@ -10,9 +10,9 @@ from pathlib import Path
 from subprocess import CalledProcessError
 from typing import Final, NamedTuple
 
-from compat.features.installation.programs import Failed, run
 from compat.features.systems import wine
 from compat.harness.kafka_jars import ROOT, MissingTool, cache_dir, cache_lock
+from tools.release.programs import Failed, run
 
 VERSIONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 
