@@ -77,6 +77,12 @@ def test_generated_files_are_current():
     assert [path.name for path, content in generated().items() if text(path) != content] == [], "python -m tools.docs"
 
 
+@pytest.mark.parametrize("page", MANUAL, ids=lambda page: page.name)
+def test_the_site_loads_nothing_from_other_hosts(page):
+    # The theme downloads its script for Mermaid diagrams.
+    assert re.findall(r"```mermaid|!\[[^]]*\]\(https?:|<script|<img|<iframe", text(page)) == []
+
+
 def test_every_page_is_in_the_navigation():
     navigation = json.dumps(tomllib.loads(text(ROOT / "tools/docs/zensical.toml"))["project"]["nav"])
     listed = [ROOT / "docs" / name for name in re.findall(r'"([^"]+\.md)"', navigation)]

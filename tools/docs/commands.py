@@ -28,8 +28,10 @@ def page() -> str:
         table(("Command", "Purpose"), overview),
         paragraph(f"klamm also includes [some of Kafka's tools](../guides/command-line.md#kafkas-tools): {tools}."),
     ]
+    shared = _connection_options()
+    blocks += ["## Connection options", "Most commands that connect to a cluster accept these options.", _table(shared)]
     for name in COMMANDS:
-        blocks += _section(f"klamm {name}", command_parser(name), level=2)
+        blocks += _section(f"klamm {name}", command_parser(name), shared, level=2)
     return document("Commands", "the parsers in klamm/cli/", blocks)
 
 
@@ -69,7 +71,12 @@ def _subcommands(command: argparse.ArgumentParser) -> dict[str, argparse.Argumen
     return {name: subcommand for subcommand, name in names.items()}
 
 
-def _section(name: str, command: argparse.ArgumentParser, level: int) -> Iterator[str]:
+def _connection_options() -> list[argparse.Action]:
+    """Return the options that the page lists once instead of under each command: all those of `klamm users list`."""
+    return arguments(_subcommands(command_parser("users"))["list"])
+
+
+def _section(name: str, command: argparse.ArgumentParser, shared: list[argparse.Action], level: int) -> Iterator[str]:
     yield f"{'#' * level} {name}"
     if command.description:
         yield paragraph(from_plain_text(command.description))
@@ -77,6 +84,10 @@ def _section(name: str, command: argparse.ArgumentParser, level: int) -> Iterato
     usage = [name, *(["[OPTIONS]"] if any(action.option_strings for action in shown) else [])]
     usage += [synopsis(action) for action in shown if action.required or not action.option_strings]
     yield code_block(" ".join([*usage, *(["COMMAND"] if subcommands else [])]))
+    shared_rows = set(map(_row, shared))
+    if shared_rows <= set(map(_row, shown)):
+        shown = [action for action in shown if _row(action) not in shared_rows]
+        yield "This command accepts the [connection options](#connection-options)."
     builtin_groups = (command._positionals, command._optionals)
     if ungrouped := [action for group in builtin_groups for action in group._group_actions if action in shown]:
         yield _table(ungrouped)
@@ -89,12 +100,15 @@ def _section(name: str, command: argparse.ArgumentParser, level: int) -> Iterato
     if command.epilog:
         yield code_block(command.epilog.strip("\n"))
     for subname, subcommand in subcommands.items():
-        yield from _section(f"{name} {subname}", subcommand, level + 1)
+        yield from _section(f"{name} {subname}", subcommand, shared, level + 1)
 
 
 def _table(actions: list[argparse.Action]) -> str:
-    rows = [(f"`{synopsis(action)}`", _sentence((action.help or "") % vars(action))) for action in actions]
-    return table(("Argument", "Description"), rows)
+    return table(("Argument", "Description"), map(_row, actions))
+
+
+def _row(action: argparse.Action) -> tuple[str, str]:
+    return f"`{synopsis(action)}`", _sentence((action.help or "") % vars(action))
 
 
 def _sentence(help_text: str) -> str:

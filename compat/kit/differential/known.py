@@ -219,7 +219,7 @@ KNOWN: Sequence[Known] = (
     Known(
         12,
         "The first request for a new topic, a coordinator or a producer id",
-        "Kafka answers three first requests with a retriable error. The Metadata request that auto-creates a topic "
+        "Kafka makes the client retry in three situations. The Metadata request that auto-creates a topic "
         "gets UNKNOWN_TOPIC_OR_PARTITION. The FindCoordinator request that creates an internal topic gets "
         "COORDINATOR_NOT_AVAILABLE. A broker's first InitProducerId request gets COORDINATOR_LOAD_IN_PROGRESS. klamm "
         "waits up to 2 s for the controller instead, so the first request usually succeeds. For a topic that was "

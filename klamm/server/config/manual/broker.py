@@ -36,7 +36,7 @@ BROKER_ROWS: Final = table(
         "log.flush.interval.messages": "Number of records after which a partition is synced to disk.",
         "log.flush.interval.ms":
             "Maximum time before records are synced to disk; the default is log.flush.scheduler.interval.ms.",
-        "log.index.interval.bytes": "Bytes of records between two entries of the offset index.",
+        "log.index.interval.bytes": "Number of log bytes between two offset index entries.",
         "log.index.size.max.bytes": "Maximum size of an offset index.",
         "log.message.timestamp.after.max.ms":
             "Maximum time that a record's timestamp can be ahead of the broker's clock.",
@@ -65,7 +65,8 @@ BROKER_ROWS: Final = table(
         "min.insync.replicas": "Minimum number of in-sync replicas for writes with acks=all.",
         "num.replica.fetchers": "Number of fetcher threads for each broker that this one replicates from.",
         "producer.id.expiration.ms": "Time without writes after which a partition forgets a producer id.",
-        "transaction.partition.verification.enable": "Whether transactional writes are verified with the coordinator.",
+        "transaction.partition.verification.enable":
+            "Whether a leader checks transactional writes with the coordinator.",
         "unclean.leader.election.enable":
             "Whether a replica that is not in sync can become the leader if there is no other. Records can be lost.",
     }),
@@ -120,7 +121,7 @@ BROKER_ROWS: Final = table(
         "group.consumer.max.session.timeout.ms": "Upper limit for the session timeout of a consumer group.",
         "group.consumer.max.size": "Maximum number of members of a consumer group.",
         "group.consumer.migration.policy":
-            "Whether a live group can switch from the classic to the consumer protocol, back, both or neither.",
+            "Which live migrations between the classic and the consumer group protocol are allowed.",
         "group.consumer.min.assignment.interval.ms": "Lower limit for the assignment interval of a consumer group.",
         "group.consumer.min.heartbeat.interval.ms": "Lower limit for the heartbeat interval of a consumer group.",
         "group.consumer.min.session.timeout.ms": "Lower limit for the session timeout of a consumer group.",
@@ -225,9 +226,9 @@ BROKER_ROWS: Final = table(
             "How long offsets are kept after the group has become empty, or has stopped using the topic.",
         "offsets.topic.compression.codec":
             "Compression codec for __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
-        "offsets.topic.num.partitions": "Partitions of __consumer_offsets; must not change once the topic exists.",
+        "offsets.topic.num.partitions": "Partition count of __consumer_offsets; must not change once the topic exists.",
         "offsets.topic.replication.factor":
-            "Replicas of __consumer_offsets; the topic is created once there are enough brokers.",
+            "Replication factor of __consumer_offsets; the topic is created once there are enough brokers.",
         "offsets.topic.segment.bytes": "Segment size of __consumer_offsets; small segments load and compact faster.",
         "process.roles": "Roles of this node: broker, controller, or both.",
         "producer.id.expiration.check.interval.ms": "Interval of checks for expired producer ids.",
@@ -257,11 +258,11 @@ BROKER_ROWS: Final = table(
             "Compression codec for __share_group_state: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
         "share.coordinator.state.topic.min.isr": "min.insync.replicas of the share group state topic.",
         "share.coordinator.state.topic.num.partitions":
-            "Partitions of __share_group_state; must not change once the topic exists.",
+            "Partition count of __share_group_state; must not change once the topic exists.",
         "share.coordinator.state.topic.prune.interval.ms":
             "Interval for deleting obsolete records from the state topic.",
         "share.coordinator.state.topic.replication.factor":
-            "Replicas of __share_group_state; the topic is created once there are enough brokers.",
+            "Replication factor of __share_group_state; the topic is created once there are enough brokers.",
         "share.coordinator.state.topic.segment.bytes": "Segment size of __share_group_state.",
         "share.coordinator.write.timeout.ms":
             "Maximum time that a share coordinator write waits for replication.",
@@ -274,9 +275,9 @@ BROKER_ROWS: Final = table(
         "transaction.state.log.load.buffer.size": "Bytes read at a time while the coordinator loads transactions.",
         "transaction.state.log.min.isr": "min.insync.replicas of the transaction state topic.",
         "transaction.state.log.num.partitions":
-            "Partitions of __transaction_state; must not change once the topic exists.",
+            "Partition count of __transaction_state; must not change once the topic exists.",
         "transaction.state.log.replication.factor":
-            "Replicas of __transaction_state; the topic is created once there are enough brokers.",
+            "Replication factor of __transaction_state; the topic is created once there are enough brokers.",
         "transaction.state.log.segment.bytes": "Segment size of __transaction_state.",
         "transactional.id.expiration.ms": "Time without transactions after which a transactional id expires.",
         "unclean.leader.election.interval.ms":

@@ -23,7 +23,7 @@ TOPIC_ROWS: Final = table(
         "flush.ms": "Maximum time before records are synced to disk; replication usually makes this unnecessary.",
         "follower.replication.throttled.replicas":
             "Replicas throttled on the receiving side, as partition:broker pairs, or * for all.",
-        "index.interval.bytes": "Bytes of records between two entries of the offset index.",
+        "index.interval.bytes": "Number of log bytes between two offset index entries.",
         "internal.segment.bytes": "Segment size without the lower limit of segment.bytes; for tests.",
         "leader.replication.throttled.replicas":
             "Replicas throttled on the sending side, as partition:broker pairs, or * for all.",
