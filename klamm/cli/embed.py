@@ -61,16 +61,8 @@ def _completed(spec: ClusterSpec) -> ClusterSpec:
     if spec.restart:
         raise ValueError("restart has no effect here: the control `node` starts a node again")
     has_directory = spec.data_dir or not spec.settings.keys().isdisjoint({"log.dirs", "log.dir"})
-    ports: dict[str, Any] = {name: 0 for name, port in spec.services.items() if port is True}
-    spec = spec._replace(
-        brokers=None
-        if spec.brokers == 1 and not spec.controllers
-        else spec.brokers or (1 if spec.controllers else None),
-        memory=spec.memory or not has_directory,
-        port=spec.port or 0,
-        control=0 if spec.control is True else spec.control,
-        **ports,
-    )
+    spec = spec._replace(brokers=spec.brokers or None, memory=spec.memory or not has_directory, port=spec.port or 0)
+    spec = spec.for_tests()
     spec.check_as_arguments()
     return spec
 

@@ -90,7 +90,7 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
     """Format a node's log directories as the command line specifies. Raises one of START_ERRORS."""
     config = load_config(args)
     voters = None
-    if args.standalone and "controller" not in config.roles:
+    if args.standalone and not config.is_controller:
         raise ValueError("--standalone requires a controller: process.roles has only broker")
     if config.quorum_voters.keys() - {config.node_id} and args.standalone:
         raise ValueError("--standalone contradicts controller.quorum.voters, which names other voters")
@@ -98,13 +98,13 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
         raise ValueError("--initial-controllers cannot be combined with controller.quorum.voters: remove one of them")
     if args.initial_controllers:
         voters = parse_initial_controllers(args.initial_controllers, config.listeners.controller_names[0])
-        if "controller" in config.roles and voters.voter(config.node_id) is None:
+        if config.is_controller and voters.voter(config.node_id) is None:
             raise ValueError(f"node {config.node_id} is a controller: add it to --initial-controllers")
     return config, format_directories(
         config,
         RealDisk(),
         cluster_id=args.cluster_id or config.cluster_id,
-        is_standalone="controller" in config.roles and not args.no_initial_controllers,
+        is_standalone=config.is_controller and not args.no_initial_controllers,
         initial_voters=voters,
         feature_levels=spec_of(args, ClusterSpec()).feature_levels(),
         more_records=tuple(parse_credential(text, SystemEntropy().uuid) for text in args.add_scram),

@@ -140,7 +140,7 @@ class RollingRestart:
         # Brokers before dedicated controllers, as when the cluster stops.
         self._left = sorted(
             self._nodes,
-            key=lambda node: (node.plan.node_id == health.controller_id, "broker" not in node.plan.roles),
+            key=lambda node: (node.plan.node_id == health.controller_id, not node.plan.is_broker),
         )
         while self._left:
             node = self._current = self._left.pop(0)

@@ -174,7 +174,7 @@ class Supervisor:
         return is_restarted and not self._stopping.is_set()
 
     async def _check_health(self) -> Health:
-        brokers = [node for node in self.runner.nodes if "broker" in node.plan.roles]
+        brokers = [node for node in self.runner.nodes if node.plan.is_broker]
         addresses = [parse_address(node.plan.address_for_nodes or node.serving.address) for node in brokers]
         plan = brokers[0].plan
         access = ClientSecurity(login=node_login(secret_from(plan.environ))) if plan.address_for_nodes else OPEN

@@ -14,6 +14,7 @@ from klamm.kproto.apis import API_VERSIONS, APIS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message
+from klamm.system.addresses import split_address
 from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
@@ -37,9 +38,8 @@ class WireClient:
         client_id: str = "klamm-testing",
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        host, _, port = address.rpartition(":")
-        host = host.strip("[]")
-        self._socket = socket.create_connection((host, int(port)), timeout=timeout_s)
+        host, port = split_address(address)
+        self._socket = socket.create_connection((host, port), timeout=timeout_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         SYSTEM.disable_sigpipe(self._socket)
         if tls is not None:

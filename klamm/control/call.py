@@ -35,7 +35,10 @@ class NodeIdentity(Protocol):
     def node_id(self) -> int: ...
 
     @property
-    def roles(self) -> Sequence[str]: ...
+    def is_broker(self) -> bool: ...
+
+    @property
+    def is_controller(self) -> bool: ...
 
     @property
     def cluster_id(self) -> str: ...
@@ -100,7 +103,7 @@ class ControlledCluster:
     @property
     def brokers(self) -> list[ControlledNode]:
         """All broker nodes, including those that are not running."""
-        return [node for node in self.nodes.values() if "broker" in node.serving.roles]
+        return [node for node in self.nodes.values() if node.serving.is_broker]
 
     @property
     def running_brokers(self) -> list[ControlledNode]:

@@ -5,8 +5,7 @@ A coordinator is the leader of an internal topic's partition, so the same steps 
 
 from __future__ import annotations
 
-from typing import Any
-
+from klamm.client import topics
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.call import ControlCall
@@ -17,7 +16,6 @@ from klamm.control.results import Moved
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
-from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
@@ -109,13 +107,9 @@ def _lead(context: NodeContext, partition: TopicPartition, replicas: list[int]) 
     Raise NotYet until the first leads.
     """
     placement, (name, index) = (yield from _placement(context, partition)), partition
-    request: Any
     if [each for each in placement.replicas if each not in placement.removing_replicas] != replicas:
-        topic = AlterPartitionReassignmentsRequest.ReassignableTopic
-        rows = [topic.ReassignablePartition(partition_index=index, replicas=replicas)]
-        request = AlterPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS, topics=[topic(name=name, partitions=rows)])
-        results = yield from context.run(send_to_controller(request, lambda response: [response]))
-        check(*results, *results[0].responses[0].partitions)
+        for error in (yield from context.run(topics.reassign({partition: replicas}))).values():
+            raise error
     elif placement.adding_replicas or placement.removing_replicas or replicas[0] not in placement.isr:
         raise NotYet(f"broker {replicas[0]} is not an in-sync replica of {name}-{index}")
     elif placement.leader != replicas[0]:

@@ -14,6 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.metadata import features
+from klamm.system.addresses import split_address
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -141,7 +142,7 @@ def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None 
 
 def host_of(address: str) -> str:
     """Return the host of a `host:port` address, without the brackets of an IPv6 address."""
-    return address.rpartition(":")[0].strip("[]")
+    return split_address(address)[0] if address else ""
 
 
 def counted(count: int, noun: str) -> str:

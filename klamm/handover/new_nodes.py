@@ -29,6 +29,7 @@ from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES
 from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError, split_list
+from klamm.system.addresses import split_address
 from klamm.system.machine_name import machine_name
 from klamm.system.tcp import LOOPBACK_HOSTS
 
@@ -131,7 +132,7 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
     bound = addresses_in(settings.get(LISTENERS, ""))
     names = [name for name in bound if name not in split_list(settings[CONTROLLER_NAMES].upper())] or ["PLAINTEXT"]
     addresses = bound | addresses_in(settings.get(ADVERTISED, ""))
-    port = int(broker.address.rpartition(":")[2])
+    port = split_address(broker.address)[1]
     return next((name for name in names if name in addresses and addresses[name].port == port), names[0])
 
 

@@ -20,7 +20,7 @@ from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
 from klamm.presets.secure_folder import stored_secret
 from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
 from klamm.server.config.listener_settings import CLIENT_AUTH, JAAS_CONFIG, SERVER_HANDLER, ListenerSettings
-from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP
+from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP, split_protocol_map
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import split_list
 from klamm.server.security.node_secret import NODE_PRINCIPAL, NODE_USER, VARIABLE, node_login, only_for_nodes
@@ -162,9 +162,8 @@ def _super_users(settings: Mapping[str, str]) -> list[str]:
 
 
 def _protocol(settings: Mapping[str, str], listener: str) -> str:
-    pairs = (entry.upper().partition(":") for entry in split_list(settings.get(PROTOCOL_MAP, "")))
     default = PLAINTEXT if listener in split_list(settings[CONTROLLER_NAMES].upper()) else listener
-    return {name.strip(): protocol.strip() for name, _, protocol in pairs}.get(listener, default)
+    return split_protocol_map(settings.get(PROTOCOL_MAP, "")).get(listener, default)
 
 
 def _listens(address: str) -> bool:

@@ -185,7 +185,7 @@ def _serve_without_controls(context: NodeContext, cause: str) -> None:
     """Refuse a call from a parent with another version of klamm, and release the clients that wait for its controls."""
     from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 
-    for reason in ("", AWAITING_RULES) if "broker" in context.broker.config.roles else ():
+    for reason in ("", AWAITING_RULES) if context.broker.config.is_broker else ():
         faults_of(context.broker).admit_clients(reason)
     message = (
         f"node {context.broker.node_id} has restarted with another version of klamm ({cause}). It serves clients, "

@@ -47,7 +47,7 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
         await _create_seed(cluster, plan.seed)
     cluster.holds_restarted = has_controls
     for node in nodes:
-        node.plan = node.plan._replace(holds_clients=has_controls and "broker" in node.serving.roles)
+        node.plan = node.plan._replace(holds_clients=has_controls and node.serving.is_broker)
     return cluster
 
 
@@ -70,14 +70,14 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
     initial ones.
     """
     for node in nodes:
-        node.plan = node.plan._replace(faults=(), awaits_rules="broker" in node.serving.roles)
+        node.plan = node.plan._replace(faults=(), awaits_rules=node.serving.is_broker)
 
 
 async def _create_seed(cluster: ControlledCluster, seed: Seed) -> None:
     from klamm.control.seeding import create_seed
 
     cluster.seed, call = seed, cluster.new_call(_SEEDING_S)
-    if not any("broker" in node.serving.roles for node in call.running):
+    if not any(node.serving.is_broker for node in call.running):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
     try:
@@ -102,7 +102,7 @@ async def open_port(
     from klamm.server.security.node_secret import new_secret
 
     address = Address(DEFAULT_HOST, 0) if is_private else plan.spec.control_address
-    brokers = [node for node in nodes if "broker" in node.serving.roles]
+    brokers = [node for node in nodes if node.serving.is_broker]
     assert address is not None
     if not brokers:
         raise ValueError("--control needs a node that is a broker; this one is a controller")
@@ -121,4 +121,4 @@ def _keep_ports(node: NodeRunner) -> None:
     plan, ports = node.plan, {name: urlsplit(url).port or 0 for name, url in node.serving.urls.items()}
     ports[SHARED] = next((port for name, port in ports.items() if plan.services.get(name, True) is True), 0)
     plan = plan._replace(services={name: port or ports[name] for name, port in plan.services.items()})
-    node.plan = plan._replace(port=int(node.serving.address.rpartition(":")[2])) if plan.port == 0 else plan
+    node.plan = plan._replace(port=node.serving.port) if plan.port == 0 else plan

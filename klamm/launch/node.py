@@ -49,6 +49,18 @@ class NodeInfo(NamedTuple):
     cluster_id: str
     urls: Mapping[str, str]
 
+    @property
+    def is_broker(self) -> bool:
+        return "broker" in self.roles
+
+    @property
+    def is_controller(self) -> bool:
+        return "controller" in self.roles
+
+    @property
+    def port(self) -> int:
+        return int(self.address.rpartition(":")[2])
+
 
 class NodeRunner(Protocol):
     """Runs one node, and can restart it. `leave`, `stop` and `kill` do nothing if the node is not running."""
@@ -120,7 +132,7 @@ class NodeInProcess:
                     raise
         if not self.is_ready:
             await self._start(config)
-        kept.keep(int(self.serving.address.rpartition(":")[2]))
+        kept.keep(self.serving.port)
 
     async def _start(self, config: BrokerConfig) -> None:
         with collector_paused():  # imported here, because a supervisor process does not need the server
@@ -177,7 +189,7 @@ class NodeInProcess:
         features.
         """
         plan = self.plan
-        if plan.has_scram_users and plan.node_id == 1 and "broker" in node.config.roles:
+        if plan.has_scram_users and plan.node_id == 1 and node.config.is_broker:
             from klamm.presets.users import create_users
 
             await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])

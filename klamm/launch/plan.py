@@ -82,6 +82,14 @@ class NodePlan(NamedTuple):
     has_scram_users: bool = False
     cluster_dir: str | None = None
 
+    @property
+    def is_broker(self) -> bool:
+        return "broker" in self.roles
+
+    @property
+    def is_controller(self) -> bool:
+        return "controller" in self.roles
+
     def config(self) -> BrokerConfig:
         """Load the node's configuration from all sources. Raises ConfigError or OSError."""
         properties = _read_properties(self.config_file) if self.properties is None else self.properties

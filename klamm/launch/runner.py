@@ -120,10 +120,10 @@ class Runner:
         """
         await self._port.aclose()
         async with self._resources:
-            brokers = [node for node in self.nodes if "broker" in node.plan.roles]
+            brokers = [node for node in self.nodes if node.plan.is_broker]
             # Combined nodes give up their leaderships while all are still running. Otherwise the last one would wait
             # forever for a quorum.
-            leaving = [node for node in self.nodes if node.is_ready and "controller" in node.plan.roles]
+            leaving = [node for node in self.nodes if node.is_ready and node.plan.is_controller]
             if len(leaving) > 1:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(_LEAVE_TIMEOUT_S):
@@ -138,7 +138,7 @@ class Runner:
 
     def ready(self) -> dict[str, Any]:
         """Return the content of the ready file."""
-        brokers = [node.serving for node in self.nodes if "broker" in node.plan.roles]
+        brokers = [node.serving for node in self.nodes if node.plan.is_broker]
         rows = [
             {
                 "id": node.serving.node_id,

@@ -104,7 +104,7 @@ class HttpServices:
     def __init__(self, config: BrokerConfig, plan: NodePlan) -> None:
         self._plan, peers = plan, plan.service_peers
         self._ports = first_ports(plan.services, [listener.port for listener in config.listeners.broker])
-        if "broker" not in config.roles:
+        if not config.is_broker:
             name, port = next(iter(self._ports.items()))
             raise ConfigError(f"--{name}", port, "a node that is a broker; this one is a controller")
         self._host = config.listeners.broker[0].host

@@ -94,6 +94,12 @@ class ClusterSpec(NamedTuple):
             raise ConfigError("--control", text, f"a port from 0 to {PORT_MAX}, or HOST:PORT such as 0.0.0.0:9080")
         return address
 
+    def for_tests(self) -> ClusterSpec:
+        """Return the spec as test clusters read it: True stands for a free port, and one broker is a single node."""
+        ports: dict[str, Any] = {name: 0 for name in (*SERVICE_PORTS, "control") if getattr(self, name) is True}
+        brokers = 1 if self.brokers is None else self.brokers
+        return self._replace(brokers=None if brokers == 1 and not self.controllers else brokers, **ports)
+
     def check(self) -> None:
         """Raise ValueError if an option is invalid or contradicts another.
 

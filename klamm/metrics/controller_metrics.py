@@ -47,7 +47,7 @@ class ControllerMetrics:
             self._leaderless_ms = None
 
     def write(self, page: Page, unclean_elections: int) -> Work[None]:
-        if "controller" in self._broker.config.roles:
+        if self._broker.config.is_controller:
             yield from self._write_controller(page, unclean_elections)
         self._write_quorum(page)
 

@@ -11,9 +11,10 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import CertificateFiles, certificates
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
-from klamm.server.security.node_secret import jaas_config, only_for_nodes
+from klamm.server.security.node_secret import only_for_nodes
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)

@@ -8,9 +8,9 @@ from typing import Final
 
 from klamm.presets.certificates import STORE_PASSWORD, CertificateFiles
 from klamm.presets.preset import MECHANISMS, USER, USERS, Preset
+from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.server.config.sources.properties import escape_for_java
-from klamm.server.security.node_secret import jaas_config
 
 _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"
 

@@ -10,6 +10,7 @@ from klamm.proxy import trace as kinds
 from klamm.proxy.exchange import Exchange, read_exchange
 from klamm.proxy.trace import Event, Trace
 from klamm.runtime.clock import StoppedClock
+from klamm.system.addresses import split_address
 
 if TYPE_CHECKING:
     from klamm.proxy.addresses import Address
@@ -43,8 +44,7 @@ def play_back(trace: Trace, watcher: Watcher, clock: TraceClock) -> None:
     for event in trace.events:
         clock.now_ms = trace.began_ms + event.at_ms
         if event.kind == kinds.OPEN:
-            host, _, port = event.fields["to"].rpartition(":")
-            links[event.connection] = RecordedLink(event.connection, (host, int(port)))
+            links[event.connection] = RecordedLink(event.connection, split_address(event.fields["to"]))
             watcher.on_open(links[event.connection])
         elif (link := links.get(event.connection)) is not None:
             _pass_event(event, link, watcher)

@@ -27,6 +27,7 @@ from klamm.proxy.replay_connection import ReplayConnection
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace
 from klamm.proxy.variables import Variables
+from klamm.system.addresses import split_address
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -124,7 +125,7 @@ class Replay:
         self._connections: dict[int, ReplayConnection] = {}
         self._pending: dict[tuple[int, int], Exchange] = {}
         self._sent: dict[tuple[int, int], bytes] = {}
-        self._addresses: dict[Address, Address] = {_address(trace.to): to}
+        self._addresses: dict[Address, Address] = {split_address(trace.to): to}
         ends = [trace.began_ms, trace.began_ms + (trace.events[-1].at_ms if trace.events else 0)]
         self._names = NormalizedNames(_PORT, "", now_ms=[*ends, clock.time_ms()])
         self._used_apis = {event.fields.get("api") for event in trace.events if event.kind == kinds.REQUEST}
@@ -157,7 +158,7 @@ class Replay:
 
     async def _open(self, event: Event) -> None:
         connection = self._connections[event.connection] = ReplayConnection()
-        address = self._addresses.get(_address(event.fields["to"]), self._to)
+        address = self._addresses.get(split_address(event.fields["to"]), self._to)
         await self._network.connect(lambda: connection, *address)
         if self._login is not None:
             await self._login.authenticate(partial(connection.ask, clock=self._clock, timeout_ms=self._timeout_ms))
@@ -333,11 +334,6 @@ class Replay:
         self._comparisons.append(row)
         if self._on_comparison is not None:
             self._on_comparison(row)
-
-
-def _address(text: str) -> Address:
-    host, _, port = text.rpartition(":")
-    return host, int(port)
 
 
 def _not_served(events: list[Event]) -> Iterator[tuple[int, int]]:

@@ -239,9 +239,9 @@ class Cluster(Controls[Fault]):
     ) -> None:
         fake_files.prepare()
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
-        ports: dict[str, Any] = {name: 0 if given is True else _number(given) for name, given in services.items()}
+        ports: dict[str, Any] = {name: _number(given) for name, given in services.items()}
         self._spec = ClusterSpec(
-            brokers=None if _number(brokers) == 1 and not _number(controllers) else _number(brokers),
+            brokers=_number(brokers),
             controllers=_number(controllers),
             profile=profile,
             settings=setting_texts(config or {}),
@@ -255,11 +255,11 @@ class Cluster(Controls[Fault]):
             features=features or {},
             api_versions=api_versions,
             faults=faults,
-            control=0 if control is True else control,
+            control=control,
             topics=[f"{name}:{count}" for name, count in topics.items()] if isinstance(topics, Mapping) else topics,
             seed=None if seed is None else os.fspath(seed),
             **ports,
-        )
+        ).for_tests()
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()

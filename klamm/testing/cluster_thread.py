@@ -122,7 +122,7 @@ class ClusterThread:
             self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), self._timeout_s))
         except Exception as error:
             self.kill_node(node_id)
-            voters = [node for node in self._runner.nodes if "controller" in node.plan.roles]
+            voters = [node for node in self._runner.nodes if node.plan.is_controller]
             running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
             has_quorum = 2 * running > len(voters)
             raise _not_started(f"node {node_id}", error, self._timeout_s, has_quorum=has_quorum) from error

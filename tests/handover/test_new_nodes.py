@@ -23,9 +23,9 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsRe
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.presets.token_issuer import key_set
 from klamm.server.config.authorizer_settings import OPEN_BY_DEFAULT, STANDARD_AUTHORIZER
+from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.server.config.unsupported import SIGNED_TOKENS
-from klamm.server.security.node_secret import jaas_config
 from klamm.testing import Cluster
 from tests.cli.test_start_command import started
 

@@ -11,7 +11,7 @@ from klamm.control.call import ControlledCluster
 from klamm.control.node_context import NodeContext
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from tests.sim.sim_cluster import BROKER, CONTROLLER, Machine, SimCluster
+from tests.sim.sim_cluster import Machine, SimCluster
 from tests.sim.sim_loop import SimClock
 
 
@@ -19,8 +19,12 @@ class SimNode:
     """A `klamm.control.call.ControlledNode`. `on_serving` is called after each start, whatever has caused it."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
-        roles = [BROKER] * machine.is_broker + [CONTROLLER] * machine.is_controller
-        self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles, cluster_id="simulated")
+        self.serving = SimpleNamespace(
+            node_id=machine.node_id,
+            is_broker=machine.is_broker,
+            is_controller=machine.is_controller,
+            cluster_id="simulated",
+        )
         self._machine, self._on_serving = machine, on_serving
         self._context: NodeContext | None = None
         self._pending: dict[asyncio.Future[Any], None] = {}

@@ -187,7 +187,7 @@ async def _nodes_in_memory(call: ControlCall, control: str) -> list[NodeInMemory
 
 
 def _brokers(nodes: Sequence[NodeInMemory]) -> list[Broker]:
-    return [node.node.broker for node in nodes if node.is_ready and "broker" in node.serving.roles]
+    return [node.node.broker for node in nodes if node.is_ready and node.serving.is_broker]
 
 
 def _latest_image(nodes: Sequence[NodeInMemory]) -> MetadataImage:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.uuids import uuid_text
 from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
-from klamm.server.config.listener_settings import jaas_config as jaas_config
+from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.listeners import PROTECTED, PROTOCOL_MAP, SECURITY_PROTOCOLS, split_protocol_map
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
