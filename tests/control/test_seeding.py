@@ -28,7 +28,7 @@ records = [
 
 [[schemas]]
 subject = "a/b"
-file = "call.proto"
+file = "order.proto"
 
 [[schemas]]
 subject = "orders-value"
@@ -44,7 +44,7 @@ def versions(cluster, subject):
 @pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
     (tmp_path / "seed.toml").write_bytes(SEED.replace("\n", "\r\n").encode("utf-16"))
-    (tmp_path / "call.proto").write_text('syntax = "proto3"; message Order {}')
+    (tmp_path / "order.proto").write_text('syntax = "proto3"; message Order {}')
     seeded = [(0, b"gone", None, ()), (1, "é".encode(), b'{"total":5}', (("source", b"seed"),))]
     options = {"seed": tmp_path / "seed.toml", "topics": {"empty": 3}, "registry": True, "data_dir": tmp_path / "data"}
 
