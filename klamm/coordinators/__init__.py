@@ -1,4 +1,5 @@
-"""Coordinators keep replicated state in the partitions of internal topics.
+"""The group, transaction and share coordinators, which store replicated state in partitions of internal topics.
 
-Begin with `runtime/shard.py`. The clock of a shard is Kafka's time, not real time.
+The state of one partition is a shard. Begin with `runtime/shard.py`. Shards use the Kafka clock, which tests can
+advance, not real time.
 """

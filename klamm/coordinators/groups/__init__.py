@@ -1,7 +1,8 @@
-"""The group coordinator keeps groups and their offsets, on the partitions of `__consumer_offsets`.
+"""The group coordinator, which stores groups and their offsets in `__consumer_offsets`.
 
-Begin with `group.py`, the interface of all types of groups, and `group_shard.py`. Each type has a folder;
-`epoch_group.py` has what the three newer types share. They are imported with their first request or record.
+Begin with `group.py`, the interface of all group types, and `group_shard.py`. Each group type has a subpackage.
+`epoch_group.py` holds the code that consumer, share and streams groups have in common. To keep startup fast, those
+three subpackages are imported only when a request or record needs them.
 """
 
 GROUP_METADATA_TOPIC = "__consumer_offsets"

@@ -18,14 +18,17 @@ _MEMBER_EPOCHS_SINCE: Final = 9  # OffsetCommit
 
 
 class CommittingGroup(EpochGroup[M]):
-    """A member may commit with an earlier epoch what it had then."""
+    """A group that validates offset commits against member epochs.
+
+    A member may commit with an older epoch, but only for partitions that it already owned in that epoch.
+    """
 
     @abstractmethod
     def assigned_since(self, member: M, topic: CommitTopic, partition: int) -> int | None:
-        """The epoch in which the member got a partition; None if it does not have it."""
+        """Return the epoch in which the partition was assigned to the member, or None if it is not assigned."""
 
     def stale_code(self, member: M) -> int:
-        """The error for a wrong epoch."""
+        """Return the error code for a request with the wrong epoch."""
         return errors.STALE_MEMBER_EPOCH
 
     def validate_commit(self, member_id: str, instance_id: str | None, epoch: int) -> None:
@@ -39,7 +42,7 @@ class CommittingGroup(EpochGroup[M]):
         member = self.members.get(member_id)
         if member is None or epoch == member.epoch:
             return
-        # The member has sent this before it got its new epoch.
+        # The member sent this commit before it learned its new epoch.
         since = self.assigned_since(member, topic, partition)
         if since is None or epoch < since:
             raise KafkaError(self.stale_code(member))
@@ -64,4 +67,4 @@ class CommittingGroup(EpochGroup[M]):
             raise KafkaError(self.stale_code(member))
 
     def validate_offset_delete(self) -> None:
-        """Offsets can be deleted unless a member reads the topic."""
+        """Accept OffsetDelete. The caller still protects the offsets of subscribed topics."""

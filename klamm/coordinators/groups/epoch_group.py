@@ -1,6 +1,6 @@
-"""What consumer, share and streams groups have in common: the coordinator assigns the work, and members have epochs.
+"""The code shared by consumer, share and streams groups, in which the coordinator assigns and members have epochs.
 
-`EpochGroup` is the state of one group. A shard has one `Sessions` and one `Description` for each type of group.
+`EpochGroup` is the state of one group. For each group type, a shard has one `Sessions` and one `Description`.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ FIRST_EPOCH: Final = 1
 NO_TARGET: Final = -1
 
 RETRY_MS: Final = 500
-"""If the log refuses the records that remove a member, the removal is tried again after this time."""
+"""The delay before a member's removal is retried after its records could not be written."""
 
 M = TypeVar("M")
 G = TypeVar("G", bound="EpochGroup[Any]")
 D = TypeVar("D")
 TimerKey: TypeAlias = tuple[str, str, str]
-"""The kind of a deadline, the group and the member."""
+"""The deadline's kind, the group id and the member id."""
 HiddenTopics: TypeAlias = Callable[[RequestContext, Collection[str]], Collection[str]]
-"""The topics among those given that a client may not see."""
+"""A function that returns which of the given topics the client is not authorized to describe."""
 
 
 class EpochCommands(Protocol):
-    """What a shard needs of the commands for one type of group."""
+    """The interface through which a shard manages one group type."""
 
     group_class: type[EpochGroup[Any]]
     group_key: type[Message]
@@ -55,31 +55,34 @@ class EpochCommands(Protocol):
         ...
 
     def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
-        """End the session of a member now, if it is one."""
+        """Remove a member immediately, as if its session had expired. Unknown members are ignored."""
         ...
 
 
 class EpochGroup(Group, Generic[M]):
-    """One group. Only records change what is persisted."""
+    """The base class of consumer, share and streams groups. Persisted state changes only by applying records."""
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.epoch = FIRST_EPOCH
-        """Rises with each change that needs a new target assignment."""
+        """The group epoch. It is bumped by each change that requires a new target assignment."""
         self.metadata_hash = 0
         self.target_epoch = FIRST_EPOCH
         """The group epoch for which the targets were computed."""
         self.target_timestamp_ms = 0
         self.members: dict[str, M] = {}
         self.changes = 0
-        """Counts all changes since the group was loaded. It is at rest while this stays the same."""
+        """The number of changes since the group was loaded. Comparing it shows whether the group has changed."""
         self.paced: set[str] = set()
-        """Members that have got a short heartbeat interval from this coordinator."""
+        """The members to which this coordinator has sent a shortened heartbeat interval."""
         self._checked: tuple[TopicsImage, int] = EMPTY_TOPICS, 0
 
     @classmethod
     def named(cls, groups: Groups, group_id: str, message: str = "Group {} not found.") -> Self:
-        """The group of this type. Raises GROUP_ID_NOT_FOUND, with `message` if there is none of any type."""
+        """Look up a group of this type.
+
+        Raises GROUP_ID_NOT_FOUND if the group has another type, or with `message` if it does not exist.
+        """
         group = groups.get(group_id)
         if isinstance(group, cls):
             return group
@@ -88,14 +91,14 @@ class EpochGroup(Group, Generic[M]):
 
     @abstractmethod
     def apply(self, key: Any, value: Any) -> None:
-        """Apply a record of the group, but not its last tombstone: that removes the group."""
+        """Apply one of the group's records. The shard itself handles the final tombstone, which removes the group."""
 
     @abstractmethod
     def next_epoch(self) -> CoordinatorRecord:
-        """The record that raises the epoch, and changes nothing else."""
+        """Build a record that bumps the group epoch and changes nothing else."""
 
     def member(self, member_id: str) -> M:
-        """Raises UNKNOWN_MEMBER_ID."""
+        """Return the member with this id. Raises UNKNOWN_MEMBER_ID if there is none."""
         member = self.members.get(member_id)
         if member is None:
             message = f"Member {member_id} is not a member of group {self.group_id}."
@@ -103,21 +106,25 @@ class EpochGroup(Group, Generic[M]):
         return member
 
     def may_assign(self, epoch: int, now_ms: int, times: GroupTimes) -> bool:
-        """Whether new targets for `epoch` are needed, and the last ones are old enough."""
+        """Return whether `epoch` needs a new target assignment and the assignment interval has passed."""
         if epoch <= self.target_epoch:
             return False
         interval_ms = times.assignment_interval_of(len(self.members))
         return not self.target_timestamp_ms or now_ms >= self.target_timestamp_ms + interval_ms
 
     def has_unchecked_topics(self, topics: TopicsImage) -> bool:
-        """Whether topics may have changed since `checked_topics`, or the epoch of that time was not appended."""
+        """Return whether the metadata hash must be recomputed.
+
+        That is the case if the topics image has changed since `checked_topics`, or if that epoch's record was not
+        written.
+        """
         return self._checked[0] is not topics or self.epoch < self._checked[1]
 
     def checked_topics(self, topics: TopicsImage, epoch: int) -> None:
-        """The group has the hash of these topics in `epoch`."""
+        """Record that the group's metadata hash in `epoch` is up to date with the image `topics`."""
         self._checked = topics, epoch
 
-    # The interface of all groups
+    # The `Group` interface
 
     @property
     def is_empty(self) -> bool:
@@ -131,21 +138,21 @@ class EpochGroup(Group, Generic[M]):
         raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {self.group_id} is not a classic group.")
 
     def committed(self, changes: Changes, member_id: str) -> None:
-        """A commit does not count as a heartbeat."""
+        """Do nothing, because a commit does not count as a heartbeat in these groups."""
 
     def validate_delete(self) -> None:
         if self.members:
             raise KafkaError(errors.NON_EMPTY_GROUP)
 
     def unloaded(self, code: int) -> None:
-        """No request waits for the group."""
+        """Do nothing, because these groups hold no pending replies."""
 
     def expiry_start_ms(self, commit_ms: int) -> int | None:
         return commit_ms
 
 
 class Sessions(Generic[G]):
-    """The deadlines of members. `remove(changes, group, member)` is called for a member that misses one."""
+    """Manages member timeouts. `remove(changes, group, member)` is called when a member misses a deadline."""
 
     def __init__(
         self, kind: type[G], groups: Groups, events: GroupEvents, remove: Callable[[Changes, G, Any], None]
@@ -167,7 +174,7 @@ class Sessions(Generic[G]):
         changes.set_timer((kind, group_id, member_id), delay_ms, self._deadline(reason))
 
     def set_rebalance_deadline(self, changes: Changes, group_id: str, member: Any) -> None:
-        """A member must give up partitions or tasks within its rebalance timeout."""
+        """Start the rebalance timeout if the member must revoke partitions or tasks, otherwise cancel it."""
         key, timeout_ms = ("rebalance", group_id, member.member_id), member.rebalance_timeout_ms
         if member.must_revoke:
             reason = f"it failed to transition from epoch {member.epoch} within {timeout_ms}ms"
@@ -176,16 +183,16 @@ class Sessions(Generic[G]):
             changes.cancel_timer(key, if_appended=True)
 
     def cancel(self, changes: Changes, group_id: str, member_id: str, *other_kinds: str) -> None:
-        """End the deadlines of a member that is removed."""
+        """Cancel the session timer of a removed member, and its timers of `other_kinds`."""
         for kind in ("session", *other_kinds):
             changes.cancel_timer((kind, group_id, member_id), if_appended=True)
 
     def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
-        """End the session of a member now."""
+        """Remove a member immediately, as if its session had expired."""
         return self._expire(reason, None, ("session", group_id, member_id))
 
     def _deadline(self, reason: str, epoch: int | None = None) -> KeyedCommand:
-        """The command of a timer. With `epoch`, the member stays if it has left that epoch by then."""
+        """Return a timer command that removes the member. If `epoch` is given, only a member still in that epoch."""
         return KeyedCommand(partial(self._expire, reason, epoch))
 
     def _expire(self, reason: str, epoch: int | None, key: TimerKey) -> Decision[None, Entry]:
@@ -210,13 +217,13 @@ class Sessions(Generic[G]):
 
 
 class Description(ABC, Generic[G, D]):
-    """Serves the API that describes one type of group. Responses wait for the commit of what they show."""
+    """Serves the describe API of one group type. A response is held until the state that it shows is committed."""
 
     kind: type[G]
     row: ClassVar[Any]
-    """The class of a group in the response."""
+    """The message class that represents a group in the response."""
     without_group: ClassVar[dict[str, Any]] = {"assignor_name": ""}
-    """What Kafka sends with an error, besides the common fields."""
+    """The type-specific fields that Kafka sets in an error response."""
     refusal: ClassVar[str] = "The group has described topic(s) that the client is not authorized to describe."
 
     def __init__(self, groups: Groups, topics: GroupTopics, hidden_topics: HiddenTopics) -> None:
@@ -245,4 +252,4 @@ class Description(ABC, Generic[G, D]):
 
     @abstractmethod
     def details(self, group: G) -> tuple[dict[str, Any], Collection[str]]:
-        """The other fields of a group in the response, and the topics that they name."""
+        """Return the group's type-specific response fields, and the topic names in them for the ACL check."""

@@ -1,4 +1,4 @@
-"""The interface of a group. Offsets, listings and deletions use nothing else of it, whatever its type."""
+"""The interface of all group types. Offset handling, listing and deletion use only this interface."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ class CommitTopic(Protocol):
 
 
 class Group(ABC):
-    """One group. The `validate_` methods raise KafkaError if the request is refused."""
+    """The base class of all groups. The `validate_` methods raise KafkaError to reject a request."""
 
     __slots__ = ("group_id",)
 
     type_name: ClassVar[str]
     """The type that ListGroups shows."""
     expires: ClassVar[bool] = True
-    """Whether it is deleted once it has neither members nor offsets."""
+    """Whether the group is deleted once it has neither members nor offsets."""
 
     members: Mapping[str, Any]
-    """By member id."""
+    """The members by member id."""
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
@@ -45,11 +45,11 @@ class Group(ABC):
     @property
     @abstractmethod
     def state_name(self) -> str:
-        """The state that clients see. One that is not committed yet is not shown."""
+        """The name of the committed state, as clients see it."""
 
     @property
     def state_filter(self) -> str:
-        """The name of the state in the filter of ListGroups, in lower case."""
+        """The lower-case state name that the ListGroups filter matches."""
         return self.state_name.lower()
 
     @property
@@ -64,25 +64,25 @@ class Group(ABC):
 
     @abstractmethod
     def describe(self) -> DescribedGroup:
-        """The response to DescribeGroups. Raises KafkaError if the type has an API of its own for this."""
+        """Build the group's DescribeGroups entry. Raises KafkaError if its type has a separate describe API."""
 
     @abstractmethod
     def is_subscribed(self, topic: str) -> bool:
-        """Whether a member may read `topic`: its offsets must not be deleted."""
+        """Return whether a member may be consuming `topic`, in which case its offsets must not be deleted."""
 
     @abstractmethod
     def validate_commit(self, member_id: str, instance_id: str | None, epoch: int) -> None:
         """Check an OffsetCommit. `epoch` is the generation id, or the member epoch of KIP-848."""
 
     def validate_partition(self, member_id: str, epoch: int, topic: CommitTopic, partition: int) -> None:
-        """Check one partition of a commit that `validate_commit` accepts.
+        """Check one partition of a commit that `validate_commit` has accepted.
 
-        A member may commit with an earlier epoch what it had then.
+        A member may commit with an older epoch, but only for partitions that it already owned in that epoch.
         """
         return
 
     def validate_offset_commit(self, api_version: int, request: OffsetCommitRequest) -> None:
-        """Check what `validate_commit` does not: the version, and all partitions."""
+        """Check the API version and each partition of an OffsetCommit, which `validate_commit` does not cover."""
         return
 
     def validate_transactional_commit(self, member_id: str, instance_id: str | None, epoch: int) -> None:
@@ -92,7 +92,7 @@ class Group(ABC):
 
     @abstractmethod
     def committed(self, changes: Changes, member_id: str) -> None:
-        """A member has committed offsets, which may count as a heartbeat."""
+        """Notify the group that a member has committed offsets, which may count as a heartbeat."""
 
     @abstractmethod
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
@@ -108,15 +108,15 @@ class Group(ABC):
 
     @abstractmethod
     def tombstones(self) -> list[CoordinatorRecord]:
-        """The records that delete the group, without those for its offsets."""
+        """Return the tombstones that delete the group, excluding those for its offsets."""
 
     @abstractmethod
     def unloaded(self, code: int) -> None:
-        """This broker no longer coordinates the group: resolve all pending replies with `code`."""
+        """Fail all pending replies with `code`, because this broker no longer coordinates the group."""
 
     @abstractmethod
     def expiry_start_ms(self, commit_ms: int) -> int | None:
-        """The time at which the retention of an offset begins (KIP-211); None while the group keeps it."""
+        """Return when an offset's retention period starts (KIP-211), or None if the offset cannot expire now."""
 
 
 Groups = dict[str, Group]

@@ -1,7 +1,7 @@
-"""The group coordinator of one broker: runs each request as a command on the shard of its group.
+"""The group coordinator of one broker, which runs each request as a command on the group's shard.
 
-A broker coordinates the groups whose `__consumer_offsets` partition it leads. Errors become responses in the form of
-their API, also while a response waits for the commit.
+A broker coordinates the groups whose `__consumer_offsets` partition it leads. Errors, including those that occur while
+waiting for the commit, are converted to the API's error response.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ GROUPS_PER_STEP: Final = 50
 
 
 def _no_share_states() -> ShareStates:
-    """For coordinators without a broker."""
+    """Raise COORDINATOR_NOT_AVAILABLE. This is the default for a coordinator that runs without a broker."""
     raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE)
 
 
@@ -82,12 +82,12 @@ def _join_failed(code: int) -> JoinGroupResponse:
 
 
 def _heartbeat_failed(code: int) -> HeartbeatResponse:
-    """A heartbeat succeeds while the group is loading, as in Kafka."""
+    """Build a Heartbeat error response. As in Kafka, a heartbeat succeeds while the coordinator is loading."""
     return HeartbeatResponse(error_code=errors.NONE if code == errors.COORDINATOR_LOAD_IN_PROGRESS else code)
 
 
 class GroupCoordinator:
-    """All groups that this broker coordinates."""
+    """Serves the requests for all groups that this broker coordinates."""
 
     def __init__(
         self,
@@ -100,7 +100,7 @@ class GroupCoordinator:
         hidden_topics: HiddenTopics = lambda context, names: (),
         share_states: Callable[[], ShareStates] = _no_share_states,
     ) -> None:
-        """`partition_count`: see `CoordinatorRuntime`. `image` returns the current metadata."""
+        """`partition_count` is passed to `CoordinatorRuntime`. `image` returns the current metadata image."""
         self._settings, self._kafka_clock, self._image = settings, runtime.kafka_clock, image
         self._steps = Scope(runtime.steps)
         self._clock, self._share_states = runtime.clock, share_states
@@ -134,7 +134,7 @@ class GroupCoordinator:
             image,
         )
 
-    # The newer types of groups are imported when first used.
+    # Consumer, share and streams groups are imported on first use.
 
     @cached_property
     def consumers(self) -> ConsumerGroups:
@@ -170,30 +170,33 @@ class GroupCoordinator:
     # Life cycle
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """This broker leads a partition. Until it is loaded its groups are COORDINATOR_LOAD_IN_PROGRESS."""
+        """Start loading a partition that this broker now leads.
+
+        Until then, its groups get COORDINATOR_LOAD_IN_PROGRESS.
+        """
         self.runtime.on_leadership(index, partition)
 
     def on_resigned(self, index: int) -> None:
-        """Another broker leads the partition: its groups are NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads. Its groups then get NOT_COORDINATOR."""
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The metadata has changed."""
+        """Pass a metadata change on to the shards."""
         self.runtime.on_image(delta, image)
 
     def close(self) -> None:
-        """The broker stops."""
+        """Unload all shards when the broker shuts down."""
         self._steps.close()
         self.runtime.close()
 
     def partition_for(self, group_id: str) -> int:
-        """The partition of `__consumer_offsets` that keeps the group."""
+        """Return the `__consumer_offsets` partition that stores the group."""
         return self.runtime.partition_for(group_id)
 
     # Members
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse | Reply[JoinGroupResponse]:
-        """JoinGroup. The response waits for the group's rebalance."""
+        """Serve JoinGroup. The response waits until the group's join phase ends."""
         settings, group_id = self._settings, request.group_id
         if not group_id:
             return join_error(errors.INVALID_GROUP_ID, request.member_id)
@@ -209,19 +212,19 @@ class GroupCoordinator:
         return self.runtime.execute(group_id, lambda shard: shard.join(context, request), _join_failed)
 
     def sync(self, request: SyncGroupRequest) -> SyncGroupResponse | Reply[SyncGroupResponse]:
-        """SyncGroup. The response waits for the leader's assignment."""
+        """Serve SyncGroup. The response waits for the leader's assignment."""
         if not request.group_id:
             return sync_error(errors.INVALID_GROUP_ID)
         return self.runtime.execute(request.group_id, lambda shard: shard.sync(request), sync_error)
 
     def heartbeat(self, request: HeartbeatRequest) -> HeartbeatResponse | Reply[HeartbeatResponse]:
-        """Heartbeat."""
+        """Serve a classic Heartbeat."""
         if not request.group_id:
             return _heartbeat_failed(errors.INVALID_GROUP_ID)
         return self.runtime.execute(request.group_id, lambda shard: shard.heartbeat(request), _heartbeat_failed)
 
     def leave(self, request: LeaveGroupRequest) -> LeaveGroupResponse | Reply[LeaveGroupResponse]:
-        """LeaveGroup in the form of version 3: members in an array."""
+        """Serve LeaveGroup. The request must be in the format of version 3 and later, with a members array."""
 
         def failed(code: int) -> LeaveGroupResponse:
             if code != errors.UNKNOWN_MEMBER_ID:
@@ -245,7 +248,7 @@ class GroupCoordinator:
 
     @property
     def serves_share_groups(self) -> bool:
-        """Whether the level of share.version allows them."""
+        """Whether the level of share.version enables share groups."""
         return self._image().features.get(SHARE_VERSION, 0) >= 1
 
     @property
@@ -256,13 +259,13 @@ class GroupCoordinator:
     # Offsets
 
     def prepare_commit(self, request: OffsetCommitRequest) -> Work[PreparedCommit]:
-        """The part of `commit_offsets` that can be done in steps."""
+        """Build an OffsetCommit's records and response in steps, so that `commit_offsets` finishes quickly."""
         return PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).in_steps()
 
     def commit_offsets(
         self, context: RequestContext, request: OffsetCommitRequest, prepared: PreparedCommit | None = None
     ) -> OffsetCommitResponse | Reply[OffsetCommitResponse]:
-        """OffsetCommit. The topics of `request` must have their names, and their ids if these are known."""
+        """Serve OffsetCommit. The request's topics must have their names set, and their ids if known."""
         ready = (
             prepared
             or PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).at_once()
@@ -276,7 +279,10 @@ class GroupCoordinator:
     def commit_in_transaction(
         self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit, producer: Producer
     ) -> OffsetCommitResponse | Reply[OffsetCommitResponse]:
-        """TxnOffsetCommit, in the form of OffsetCommit. The transaction must be verified."""
+        """Serve a TxnOffsetCommit that was converted to an OffsetCommit.
+
+        The caller must verify the transaction first.
+        """
         return self.runtime.execute(
             request.group_id,
             lambda shard: shard.offsets.commit_in_transaction(api_version, request, prepared, producer),
@@ -286,10 +292,10 @@ class GroupCoordinator:
     def offsets(
         self, reader: OffsetReader, topics: Iterable[str] | None, require_stable: bool
     ) -> GroupOffsets | Reply[GroupOffsets]:
-        """OffsetFetch for one group: its offsets in some topics, by name, or in all (None)."""
+        """Serve OffsetFetch for one group: return its offsets for the named topics, or for all if `topics` is None."""
 
         def failed(code: int) -> GroupOffsets:
-            # Consumers before 3.9 do not expect 15 here. On 16 they look up the coordinator again.
+            # Consumers before 3.9 do not handle COORDINATOR_NOT_AVAILABLE here, but they retry on NOT_COORDINATOR.
             if code == errors.COORDINATOR_NOT_AVAILABLE and not self.runtime.is_closed:
                 code = errors.NOT_COORDINATOR
             return GroupOffsets({}, error_code=code)
@@ -302,7 +308,7 @@ class GroupCoordinator:
         return self.runtime.read(group_id, lambda shard: shard.offsets.committed_offsets(reader, topics), failed)
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> OffsetDeleteResponse | Reply[OffsetDeleteResponse]:
-        """OffsetDelete."""
+        """Serve OffsetDelete."""
 
         def failed(code: int) -> OffsetDeleteResponse:
             return OffsetDeleteResponse(error_code=code, topics=[])
@@ -312,16 +318,13 @@ class GroupCoordinator:
         return self.runtime.execute(request.group_id, lambda shard: shard.offsets.delete(request), failed)
 
     def end_transaction(self, index: int, end: EndTransaction) -> int | Reply[int]:
-        """Commit or drop the pending offsets of a producer in one partition of `__consumer_offsets`.
-
-        Returns an error code.
-        """
+        """Commit or drop a producer's pending offsets in one `__consumer_offsets` partition. Return an error code."""
         return self.runtime.execute_at(index, lambda _: Decision(errors.NONE, [end]), lambda code: code)
 
     # Administration
 
     def describe_groups(self, context: RequestContext, group_ids: Sequence[str]) -> list[DescribedGroup]:
-        """DescribeGroups."""
+        """Serve DescribeGroups."""
 
         def describe(ids: list[str]) -> list[DescribedGroup]:
             return self.runtime.read(
@@ -335,7 +338,7 @@ class GroupCoordinator:
     def describe_consumer_groups(
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedConsumerGroup] | Reply[list[DescribedConsumerGroup]]:
-        """ConsumerGroupDescribe."""
+        """Serve ConsumerGroupDescribe."""
         with importing():
             from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
 
@@ -346,7 +349,7 @@ class GroupCoordinator:
     def describe_share_groups(
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedShareGroup] | Reply[list[DescribedShareGroup]]:
-        """ShareGroupDescribe."""
+        """Serve ShareGroupDescribe."""
         with importing():
             from klamm.coordinators.groups.share.share_description import ShareDescription
 
@@ -357,7 +360,7 @@ class GroupCoordinator:
     def describe_streams_groups(
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedStreamsGroup] | Reply[list[DescribedStreamsGroup]]:
-        """StreamsGroupDescribe."""
+        """Serve StreamsGroupDescribe."""
         with importing():
             from klamm.coordinators.groups.streams.streams_description import StreamsDescription
 
@@ -371,7 +374,7 @@ class GroupCoordinator:
         describe: Callable[[GroupShard, list[str]], Decision[list[R], Entry]],
         failed: Callable[[str, int], R],
     ) -> list[R] | Reply[list[R]]:
-        """Groups whose descriptions wait for the commit of what they show."""
+        """Run `describe` on each group's shard. The results wait until the state that they show is committed."""
 
         def ask(ids: list[str]) -> list[R] | Reply[list[R]]:
             return self.runtime.execute(
@@ -381,7 +384,7 @@ class GroupCoordinator:
         return self._ask_each_partition(group_ids, ask)
 
     def list_groups(self, states: Sequence[str], types: Sequence[str]) -> Work[ListGroupsResponse]:
-        """ListGroups, for all partitions that this broker leads."""
+        """Serve ListGroups from all partitions that this broker leads."""
         if self.runtime.is_closed:
             return ListGroupsResponse(error_code=errors.COORDINATOR_NOT_AVAILABLE, groups=[])
         if self.runtime.is_loading:
@@ -396,7 +399,7 @@ class GroupCoordinator:
         return ListGroupsResponse(error_code=errors.NONE, groups=results)
 
     def delete_share_states(self, group_ids: Iterable[str]) -> Work[dict[str, int]]:
-        """See `ShareGroups.delete_states`."""
+        """Delete the share state of the share groups in `group_ids`. Return the error codes of groups that failed."""
 
         def is_share_group(group_id: str) -> bool:
             group = self.runtime.read(group_id, lambda shard: shard.groups.get(group_id), lambda _: None)
@@ -406,7 +409,7 @@ class GroupCoordinator:
         return (yield from self.shares.delete_states(share_ids)) if share_ids else {}
 
     def delete_groups(self, group_ids: Iterable[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
-        """DeleteGroups. A repeated group has one result. The state of share groups must be deleted before."""
+        """Serve DeleteGroups, with one result per distinct group. Call `delete_share_states` first."""
 
         def delete(ids: list[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
             return self.runtime.execute(
@@ -420,7 +423,7 @@ class GroupCoordinator:
     def _ask_each_partition(
         self, group_ids: Iterable[str], ask: Callable[[list[str]], list[R] | Reply[list[R]]]
     ) -> list[R] | Reply[list[R]]:
-        """The results for all groups. `ask` gets those of one partition."""
+        """Call `ask` once per partition with that partition's group ids, and concatenate the results."""
         results = gather([ask(ids) for ids in self._by_partition(group_ids)])
         return mapped(results, lambda parts: [result for part in parts for result in part])
 

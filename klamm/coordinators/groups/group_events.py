@@ -1,4 +1,4 @@
-"""What has happened in groups lately: why they rebalanced, who joined and left, and who had which partitions."""
+"""A history of recent group events: rebalances and their causes, joins, departures and assignments."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 KEPT: Final = 2000
 HOLDERS_MAX: Final = 100
-"""An event of a larger group has no list of its members."""
+"""Events omit the member list if more members than this own partitions."""
 
 
 class Holder(NamedTuple):
-    """A member with its partitions, in the form of its group: an encoded assignment, or partitions by topic id."""
+    """A member and its partitions. `assigned` is encoded bytes in classic groups, else partitions by topic id."""
 
     member_id: str
     client_id: str
@@ -26,7 +26,11 @@ class Holder(NamedTuple):
 
 
 class GroupEvent(NamedTuple):
-    """`kind`: join, leave, remove, rebalance, generation, or assign. `epoch`: the generation, or that of the group."""
+    """An event in a group.
+
+    `kind` is "join", "leave", "remove", "rebalance", "generation" or "assign". `epoch` is the classic generation, or
+    the group or member epoch.
+    """
 
     number: int
     time_ms: int
@@ -40,14 +44,14 @@ class GroupEvent(NamedTuple):
 
 
 class GroupEvents:
-    """The last events of all groups that this broker coordinates. They are few, so they are always recorded."""
+    """A ring buffer of the latest events in this broker's groups. Events are rare, so recording is always on."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._events: deque[tuple[Any, ...]] = deque(maxlen=KEPT)
-        """The fields of each `GroupEvent`: most are never read."""
+        """`GroupEvent` fields as plain tuples, which are cheaper to create. Most are never read."""
         self.last = 0
-        """The number of the last event."""
+        """The sequence number of the latest event."""
 
     def add(
         self,
@@ -70,7 +74,7 @@ class GroupEvents:
         self._events.clear()
 
     def after(self, number: int, group_id: str | None = None) -> list[GroupEvent]:
-        """Those after the event with that number, oldest first, of one group or of all."""
+        """Return the events after event `number`, oldest first, optionally for one group only."""
         if number >= self.last:
             return []
         return [GroupEvent(*event) for event in self._events if event[0] > number and group_id in (None, event[2])]

@@ -21,7 +21,7 @@ DeletedGroup = DeleteGroupsResponse.DeletableGroupResult
 
 _NOT_FOUND_SINCE: Final = 6  # DescribeGroups
 _NO_GROUP: Final = "Dead"
-"""The state of a group that does not exist."""
+"""The state reported for a group that does not exist."""
 
 
 def described_error(group_id: str, code: int, message: str | None = None, state: str = "") -> DescribedGroup:
@@ -37,7 +37,7 @@ def described_error(group_id: str, code: int, message: str | None = None, state:
 
 
 class GroupListing:
-    """The requests of administrators. As in Kafka they see the groups that are committed, in their current state."""
+    """Serves admin requests. As in Kafka, they see only committed groups, but each in its latest state."""
 
     def __init__(self, groups: Groups, uncommitted: Uncommitted, offsets: OffsetCommands) -> None:
         self._groups, self._uncommitted, self._offsets = groups, uncommitted, offsets
@@ -57,7 +57,7 @@ class GroupListing:
             return described_error(group_id, error.code, error.message, _NO_GROUP)
 
     def committed(self) -> list[Group]:
-        """All committed groups, in a new list."""
+        """Return a new list of the groups whose creation is committed."""
         groups = self._groups
         if changed := list(self._uncommitted.groups()):
             groups = dict(groups)
@@ -70,7 +70,7 @@ class GroupListing:
         return list(groups.values())
 
     def delete_groups(self, group_ids: Iterable[str]) -> Decision[list[DeletedGroup], Entry]:
-        """Delete groups without members, and their offsets."""
+        """Delete groups and their offsets. A group that has members gets an error instead."""
         changes = Changes(is_atomic=False)
         results = []
         for group_id in group_ids:
@@ -100,7 +100,10 @@ class GroupListing:
 
 
 def group_filter(states: Iterable[str], types: Iterable[str]) -> Callable[[Group], bool]:
-    """Whether a group has one of `states` and one of `types`, compared without case. An empty filter accepts all."""
+    """Return a predicate for the ListGroups state and type filters.
+
+    Case is ignored, and an empty filter matches all.
+    """
     state_names = {state.strip().lower() for state in states}
     type_names = {name.lower() for name in types}
     return lambda group: (

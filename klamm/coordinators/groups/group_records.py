@@ -1,6 +1,6 @@
-"""The record types of `__consumer_offsets`, and the records of offsets.
+"""The record types of `__consumer_offsets`, and builders for offset records.
 
-The versions are those that Kafka writes: OffsetCommitValue 4, or 1 if a commit has an expiry time of its own.
+Like Kafka, klamm writes OffsetCommitValue version 4, or version 1 if the commit has an explicit expiry time.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ _MODULES: Final = {"share": "share_group_records", "streams": "streams_group_rec
 
 
 def group_type_of(record_type: int) -> str:
-    """The type of group that a record belongs to, for those of consumer, share and streams groups."""
+    """Return "consumer", "share" or "streams" for a record type that belongs to such a group."""
     return _NAMES[record_type].partition("Group")[0].lower()
 
 
 class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
-    """Imports the classes of a record type when a log has one."""
+    """Maps record types to their key and value classes, which are imported on first lookup."""
 
     def __init__(self) -> None:
         self._classes: dict[int, tuple[type[Message], type[Message]]] = {}

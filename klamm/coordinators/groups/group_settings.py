@@ -1,4 +1,4 @@
-"""Kafka's settings for groups and offsets: those of the broker, and those that single groups can override."""
+"""Broker settings for groups and offsets, and the settings that individual groups can override."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE, MetadataImage
 from klamm.tuples import NamedTuple
 
 QUICK_INTERVAL_MS: Final = 100
-"""Between the heartbeats of a group that changes, if the coordinator sets the pace."""
+"""The heartbeat interval while a group is changing, if the coordinator adapts intervals (see `heartbeats.py`)."""
 
 
 class GroupConfig(Protocol):
-    """Settings by Kafka's names."""
+    """Typed access to broker settings by their Kafka names."""
 
     def int(self, name: str, /) -> int: ...
 
@@ -26,49 +26,49 @@ class GroupConfig(Protocol):
 
 
 class ConsumerSettings(NamedTuple):
-    """For groups of the consumer protocol. Defaults are Kafka's."""
+    """Broker settings for consumer groups, with Kafka's defaults."""
 
     is_enabled: bool = True
-    """Whether group.coordinator.rebalance.protocols has the protocol."""
+    """Whether group.coordinator.rebalance.protocols includes "consumer"."""
     max_size: int = 2147483647
     assignors: tuple[str, ...] = ("uniform", "range")
-    """The first is used unless members prefer another."""
+    """The available assignors. The first is used unless members prefer another."""
     allows_upgrade: bool = True
     """Whether a classic group becomes a consumer group when a member with the consumer protocol joins."""
     allows_downgrade: bool = True
-    """Whether it becomes a classic group when the last such member leaves."""
+    """Whether a consumer group becomes a classic group when the last member with the consumer protocol leaves."""
     pattern_refresh_interval_ms: int = 600000
     pattern_refresh_min_interval_ms: int = 10000
-    """Even for new patterns and topics. Kafka has no setting for it; 0 with `klamm.lenient`."""
+    """The minimum time between regex refreshes, even after changes. Fixed in Kafka, and 0 with `klamm.lenient`."""
 
 
 class ShareSettings(NamedTuple):
-    """For share groups. Defaults are Kafka's."""
+    """Broker settings for share groups, with Kafka's defaults."""
 
     max_size: int = 200
     initialize_retry_interval_ms: int = 30000
-    """After that time, partitions are sent to the share coordinator again."""
+    """The time after which an unfinished partition initialization is sent to the share coordinator again."""
 
 
 class StreamsSettings(NamedTuple):
-    """For groups of the streams protocol. Defaults are Kafka's."""
+    """Broker settings for streams groups, with Kafka's defaults."""
 
     is_enabled: bool = True
-    """Whether group.coordinator.rebalance.protocols has the protocol."""
+    """Whether group.coordinator.rebalance.protocols includes "streams"."""
     max_size: int = 2147483647
     repeats_tasks: bool = False
-    """Whether a member gets its tasks again when its heartbeat names others (`klamm.lenient`)."""
+    """Whether to resend a member's tasks when its heartbeat reports different ones (`klamm.lenient`)."""
 
 
 class GroupSettings(NamedTuple):
-    """Defaults are Kafka's."""
+    """The group coordinator's broker settings, with Kafka's defaults."""
 
     max_size: int = 2147483647
     initial_rebalance_delay_ms: int = 3000
     min_session_timeout_ms: int = 6000
     max_session_timeout_ms: int = 1800000
     new_member_join_timeout_ms: int = 300000
-    """The limit for the first rebalance of a new member. Kafka has no setting for it either."""
+    """How long a new member may wait for its first rebalance. As in Kafka, this is not configurable."""
     offset_metadata_max_bytes: int = 4096
     offsets_retention_ms: int = 10080 * 60000
     offsets_retention_check_interval_ms: int = 600000
@@ -81,7 +81,7 @@ class GroupSettings(NamedTuple):
 
 
 def group_settings(config: GroupConfig) -> GroupSettings:
-    """The settings of one broker."""
+    """Read the group coordinator's settings from a broker config."""
     migration = config.string("group.consumer.migration.policy").lower()
     return GroupSettings(
         max_size=config.int("group.max.size"),
@@ -116,16 +116,16 @@ def group_settings(config: GroupConfig) -> GroupSettings:
 
 
 def _assignor_name(text: str) -> str:
-    """The name of an assignor that is given by its name or Java class."""
+    """Return an assignor's short name, given either that name or its Java class name."""
     return text.rpartition(".")[2].removesuffix("Assignor").lower()
 
 
 GroupValues = Callable[[MetadataImage, str], Mapping[str, Any]]
-"""The effective settings of one group."""
+"""A function that returns a group's effective config."""
 
 
 def default_values(image: MetadataImage, group_id: str) -> Mapping[str, Any]:
-    """Kafka's defaults, for coordinators without a broker."""
+    """Return Kafka's default group config, for a coordinator that runs without a broker."""
     times = {"session.timeout.ms": 45000, "heartbeat.interval.ms": 5000, "assignment.interval.ms": 1000}
     return {
         **{f"{protocol}.{name}": time for protocol in ("consumer", "share", "streams") for name, time in times.items()},
@@ -142,26 +142,29 @@ _MEMBERS_PER_MS: Final = 10
 
 
 class GroupTimes(NamedTuple):
-    """What a group can override."""
+    """The timeouts and intervals that a group's config can override."""
 
     session_timeout_ms: int
     heartbeat_interval_ms: int
     assignment_interval_ms: int
-    """Between two target assignments."""
+    """The minimum time between two target assignments."""
     is_paced: bool = False
     """Whether the coordinator may choose shorter heartbeat intervals, see `heartbeats.py`."""
     assignment_interval_ms_max: int = 0
-    """Up to this, the coordinator may choose a longer interval between the assignments of a large group."""
+    """The upper limit when the coordinator lengthens the assignment interval of a large group."""
 
     def assignment_interval_of(self, members: int) -> int:
-        """An assignment takes time for each member: one for each join would cost the square of their number."""
+        """Return the assignment interval for a group with this many members.
+
+        Computing an assignment is O(n), so large groups batch joins to avoid O(n²) work.
+        """
         if members <= _SMALL_GROUP:
             return self.assignment_interval_ms
         return max(self.assignment_interval_ms, min(members // _MEMBERS_PER_MS, self.assignment_interval_ms_max))
 
 
 class StreamsValues(NamedTuple):
-    """What a streams group can override, besides its times."""
+    """The settings that a streams group's config can override in addition to `GroupTimes`."""
 
     initial_delay_ms: int
     """How long the first members wait for others before they get tasks."""
@@ -171,11 +174,11 @@ class StreamsValues(NamedTuple):
     offset_interval_ms: int
     recovery_lag: int
     configs: tuple[tuple[str, str], ...]
-    """Those that change assignments, as the records of groups have them."""
+    """The settings that affect assignments, in the form stored in the group's record."""
 
 
 class TimesByGroup:
-    """The times of each group. They are kept until a dynamic setting changes: every heartbeat needs them."""
+    """Caches each group's settings until a dynamic config changes, because every heartbeat needs them."""
 
     def __init__(self, values: GroupValues) -> None:
         self._values = values
@@ -184,7 +187,7 @@ class TimesByGroup:
         self._streams: dict[str, StreamsValues] = {}
 
     def of(self, image: MetadataImage, group_id: str, protocol: str = "consumer") -> GroupTimes:
-        """`protocol` is the prefix of the settings."""
+        """Return a group's timeouts and intervals. `protocol` is the settings prefix: consumer, share or streams."""
         name = self._resource(image, group_id)
         times = self._times.get((protocol, name))
         if times is None:
@@ -199,7 +202,7 @@ class TimesByGroup:
         return times
 
     def of_streams(self, image: MetadataImage, group_id: str) -> StreamsValues:
-        """What only streams groups have."""
+        """Return a group's streams-specific settings."""
         name = self._resource(image, group_id)
         found = self._streams.get(name)
         if found is None:
@@ -217,7 +220,7 @@ class TimesByGroup:
         return found
 
     def _resource(self, image: MetadataImage, group_id: str) -> str:
-        """The group if it has settings of its own, else ""."""
+        """Return the cache key: the group id if the group has its own config, else "". Clear outdated caches."""
         if self._configs is not image.configs:
             self._configs = image.configs
             self._times.clear()

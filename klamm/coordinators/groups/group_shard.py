@@ -1,7 +1,7 @@
-"""The shard of the group coordinator: all groups and offsets of one `__consumer_offsets` partition.
+"""The group coordinator's shard: all groups and offsets of one `__consumer_offsets` partition.
 
-Commands are in `joins`, `members`, `offsets` and `listing`; this module applies the records. Those of the newer types
-of groups are in `consumers`, `shares` and `streams`, which are imported when first used.
+This module applies records and dispatches requests. The commands are implemented by the shard's `joins`, `members`,
+`offsets` and `listing` objects, and by `consumers`, `shares` and `streams`, which are imported on first use.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _EPOCH_TYPES: Final = frozenset({"consumer", "share", "streams"})
 
 
 class GroupShard:
-    """A `Shard`. `high_watermark` returns that of its partition."""
+    """The `Shard` implementation for groups. `high_watermark` returns its partition's high watermark."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class GroupShard:
         events: GroupEvents | None = None,
         dissolved: set[str] | None = None,
     ) -> None:
-        """`index`: that of the partition. `moves`: see `MisplacedGroups`. `events`: those of all shards."""
+        """`index` is the partition number, `moves` comes from `MisplacedGroups`, and all shards share `events`."""
         clock = runtime.kafka_clock
         events = events or GroupEvents(clock)
         self.index, self._moves = index, moves
@@ -83,7 +83,7 @@ class GroupShard:
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
-        """Groups that a control has deleted while they had members. The shards of a broker have the same set."""
+        """The groups that a control deleted while they had members. All shards of a broker share this set."""
         self.news = HeartbeatWaiters(runtime.steps)
         self.offset_table = OffsetTable()
         self.rebalances = ClassicRebalance(self.groups, settings, clock, events)
@@ -98,7 +98,7 @@ class GroupShard:
             g.GroupMetadataKey: self._apply_group,
         }
 
-    # The newer types of groups
+    # Consumer, share and streams groups
 
     @cached_property
     def consumers(self) -> ConsumerCommands:
@@ -125,7 +125,7 @@ class GroupShard:
         return self.consumers if type_name == "consumer" else self.shares if type_name == "share" else self.streams
 
     def epoch_group(self, group_id: str) -> EpochGroup[Any] | None:
-        """The group, if it is a consumer, share or streams group."""
+        """Return the group with this id if it is a consumer, share or streams group, otherwise None."""
         group = self.groups.get(group_id)
         return cast("EpochGroup[Any]", group) if group is not None and group.type_name in _EPOCH_TYPES else None
 
@@ -149,7 +149,7 @@ class GroupShard:
 
     def _apply_offset(self, key: g.OffsetCommitKey, value: g.OffsetCommitValue | None, producer_id: int) -> None:
         if value is not None and key.group not in self.groups:
-            # A group without members: its consumers assign partitions by hand and only keep offsets here.
+            # Consumers that assign partitions manually commit offsets to a group without members.
             self._create(key.group)
         if producer_id < 0 and self.uncommitted.is_open:
             before = self.offset_table.get(key.group, key.topic, key.partition)
@@ -159,7 +159,7 @@ class GroupShard:
     def _apply_legacy_offset(
         self, key: g.LegacyOffsetCommitKey, value: g.LegacyOffsetCommitValue | None, producer_id: int
     ) -> None:
-        """Record type 0, from before Kafka 0.9, has fewer fields."""
+        """Apply an offset record of type 0, which Kafka wrote before 0.9 and which has fewer fields."""
         self._apply_offset(
             g.OffsetCommitKey(group=key.group, topic=key.topic, partition=key.partition),
             None
@@ -192,12 +192,12 @@ class GroupShard:
     def _apply_to(
         self, kind: type[EpochGroup[Any]], last: type[Message], key: Any, value: Message | None, producer_id: int
     ) -> None:
-        """A record of a group of that kind. The tombstone with the key `last` removes the group."""
+        """Apply a record to a group of class `kind`. A tombstone whose key has class `last` removes the group."""
         group_id: str = key.group_id
         group = self.groups.get(group_id)
         if not isinstance(group, kind):
             if value is None:
-                return  # compaction has removed what the tombstone is for
+                return  # compaction has already removed the group's records
             group = kind(group_id)
             self._add(group)
         if value is None and isinstance(key, last):
@@ -209,7 +209,7 @@ class GroupShard:
         self.changed(group_id)
 
     def changed(self, group_id: str) -> None:
-        """There may be news for the members of a consumer, share or streams group."""
+        """Count a change of a consumer, share or streams group, and wake its waiting heartbeats."""
         if (group := self.epoch_group(group_id)) is not None:
             group.changes += 1
         self.news.wake(group_id)
@@ -223,7 +223,7 @@ class GroupShard:
         yield from self._moves()
 
     def start_sessions(self, group_ids: Sequence[str]) -> Decision[None, Entry]:
-        """Give loaded members one session timeout to send a heartbeat."""
+        """Start the sessions of loaded groups. Each member gets one session timeout to send a heartbeat."""
         changes = Changes()
         for group_id in group_ids:
             if (newer := self.epoch_group(group_id)) is not None:
@@ -239,7 +239,7 @@ class GroupShard:
         return changes.decide(None)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> Iterable[CoordinatorRecord | None]:
-        """Delete the offsets in deleted topics, and forget their share partitions."""
+        """Apply a metadata change. Return records that remove the offsets and share partitions of deleted topics."""
         changed = {} if delta.topics is None else delta.topics.changed_topics
         self.topics.update(image, any(topic_id not in delta.image.topics.by_id for topic_id in changed))
         if delta.topics is not None or delta.configs:
@@ -257,7 +257,7 @@ class GroupShard:
             yield from self.shares.offsets.of_deleted_topics(topic_ids)
 
     def clean_up(self) -> Iterable[CoordinatorRecord | None]:
-        """Delete what has outlived offsets.retention.minutes."""
+        """Return tombstones for the offsets and empty groups that have outlived offsets.retention.minutes."""
         return self.offsets.expired()
 
     def unloaded(self, code: int) -> None:
@@ -268,7 +268,7 @@ class GroupShard:
     def commit_offsets(
         self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit
     ) -> Decision[OffsetCommitResponse, Entry]:
-        """OffsetCommit. Raises KafkaError if the group refuses it."""
+        """Handle OffsetCommit. Raises KafkaError if the group rejects it."""
         group = self.groups.get(request.group_id)
         if self.dissolved:
             self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
@@ -279,14 +279,14 @@ class GroupShard:
     # Controls
 
     def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
-        """End the session of a member now, if it is one."""
+        """Remove a member immediately, as if its session had expired. Unknown members are ignored."""
         group = self.groups.get(group_id)
         if isinstance(group, ClassicGroup):
             return self.rebalances.expel(group, member_id, reason)
         return Decision(None) if group is None else self._commands(group.type_name).expel(group_id, member_id, reason)
 
     def rebalance(self, group_id: str, reason: str) -> Decision[None, Entry]:
-        """Begin a rebalance of a group with members, unless a classic one is running."""
+        """Trigger a rebalance of a non-empty group, unless it is a classic group that is already in its join phase."""
         changes, group = Changes(), self.groups[group_id]
         if isinstance(group, ClassicGroup):
             self.rebalances.prepare_or_complete(changes, group, reason)
@@ -296,12 +296,15 @@ class GroupShard:
         return changes.decide(None)
 
     def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
-        """Returns this shard. Members of a dissolved group get UNKNOWN_MEMBER_ID: GROUP_ID_NOT_FOUND would end them."""
+        """Raise UNKNOWN_MEMBER_ID for a former member of a dissolved group, otherwise return this shard.
+
+        That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be fatal for them.
+        """
         if epoch > 0 and group_id in self.dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
             raise KafkaError(errors.UNKNOWN_MEMBER_ID)
         return self
 
-    # The classic protocol, also in groups that have become consumer groups
+    # Classic-protocol requests, which consumer groups also accept
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> Decision[JoinGroupResponse, Entry]:
         group = self.groups.get(request.group_id)
@@ -331,7 +334,7 @@ class GroupShard:
         return self.members.leave(request)
 
     def create_group(self, group_id: str) -> Decision[None, Entry]:
-        """Append a new group, before its first JoinGroup is processed. It can replace an empty group."""
+        """Create a classic group before its first JoinGroup. It may replace an empty consumer or streams group."""
         group = self.groups.get(group_id)
         new = empty_group_record(group_id, self._clock.time_ms())
         if group is None:

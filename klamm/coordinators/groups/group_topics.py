@@ -1,4 +1,4 @@
-"""The topics of the cluster, as groups of the new protocols see them."""
+"""The topic metadata that consumer, share and streams groups base their assignments on."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ from klamm.metadata.image.topics import TopicImage
 
 
 class GroupTopics:
-    """The current image, with a hash of each topic that groups read."""
+    """The current metadata image, and cached hashes of the topics that groups subscribe to."""
 
     def __init__(self) -> None:
         self.image: MetadataImage = EMPTY
         self.newest_topic_version = -1
-        """The version of the metadata with the last new topic, when patterns may match more."""
+        """The metadata offset of the latest topic creation. Regexes that were resolved earlier may be outdated."""
         self._hashes: dict[str, tuple[TopicImage, int]] = {}
 
     def update(self, image: MetadataImage, has_new_topics: bool) -> None:
         self.image = image
         if len(self._hashes) > 2 * len(image.topics.by_name):
-            self._hashes.clear()  # most are of deleted topics
+            self._hashes.clear()  # most entries belong to deleted topics
         if has_new_topics or self.newest_topic_version < 0:
             self.newest_topic_version = image.offset
 
     def ids(self, names: Iterable[str]) -> dict[bytes, None]:
-        """The ids of the topics that exist, in the order of their names."""
+        """Return the ids of the existing topics in `names` as an ordered set, in the same order."""
         by_name = self.image.topics.by_name
         return {by_name[name].topic_id: None for name in names if name in by_name}
 
     def combined_hash(self, names: Iterable[str]) -> int:
-        """The hash of several topics; 0 if none exists."""
+        """Return Kafka's metadata hash of the named topics, or 0 if none of them exists."""
         by_name = self.image.topics.by_name
         # Java compares UTF-16 units.
         known = sorted((name for name in names if name in by_name), key=lambda name: name.encode("utf-16-be"))
@@ -45,9 +45,12 @@ class GroupTopics:
         return found[1]
 
     def _description(self, topic: TopicImage) -> bytes:
-        """Id, name, partitions and their racks. All numbers are little-endian; a text ends with its length."""
+        """Serialize a topic's id, name, partitions and racks for hashing.
+
+        Numbers are little-endian, and each string is followed by its length.
+        """
         brokers = self.image.cluster.brokers
-        # 0 is the version of this form.
+        # The leading zero byte is the format version.
         parts = [b"\0", topic.topic_id[7::-1], topic.topic_id[:7:-1], _text(topic.name), _int(len(topic.partitions))]
         for index in range(len(topic.partitions)):
             parts.append(_int(index))

@@ -1,4 +1,4 @@
-"""Wakes the heartbeats that wait for a change of their group."""
+"""Wakes held heartbeats when their group changes."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ if TYPE_CHECKING:
 
 
 class HeartbeatWaiters:
-    """That of one shard. Heartbeats are woken in steps of their own, after the command that has changed the group."""
+    """The held heartbeats of one shard. Each is woken in a separate step, after the command that changed the group."""
 
     def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self._waiting: dict[str, dict[Reply[None], None]] = {}
         self.version = 0
-        """Rises with each change that can concern all groups."""
+        """A counter of the changes that may affect all groups."""
 
     def watch(self, group_id: str) -> Reply[None]:
-        """Resolved after the next change. The caller may resolve it earlier."""
+        """Return a reply that resolves on the group's next change. The caller may resolve it earlier."""
         reply: Reply[None] = Reply()
         self._waiting.setdefault(group_id, {})[reply] = None
         reply.then(lambda _: self._forget(group_id, reply))

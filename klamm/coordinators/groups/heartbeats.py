@@ -1,15 +1,16 @@
-"""Serves the heartbeats of consumer, share and streams groups, and with `klamm.lenient` sets their pace.
+"""Serves the heartbeats of consumer, share and streams groups, and adapts their interval with `klamm.lenient`.
 
-In Kafka a member learns of a change with its next heartbeat, up to 5 s later. With `klamm.lenient` the interval is
-100 ms while a group changes. At rest it grows to Kafka's, and the response to a heartbeat is held until there is news.
+In Kafka, a member learns of a change with its next heartbeat, up to 5 s later. With `klamm.lenient`, the interval is
+100 ms while a group is changing. Once the group is idle, the interval grows to Kafka's, and heartbeats become long
+polls: the response is held until something changes.
 
-Clients set the limits. No response is held for as long as the interval: librdkafka takes that for the timeout of the
-request, and Java polls without a pause once it is over. Both count the interval from their last request, so a held
-heartbeat covers most of it. But Java begins to count again when the interval changes, and hears nothing until it is
-over. So Java's interval changes seldom.
+Client behaviour limits this. A response is never held for the whole interval, because librdkafka uses the interval as
+its request timeout, and the Java client busy-polls once it has passed. Both measure the interval from their last
+request, so a held heartbeat covers most of it. However, the Java client restarts its timer when the interval changes,
+and learns nothing until the timer expires. Its interval is therefore changed only rarely.
 
-On a starved machine, librdkafka's heartbeats time out within so short an interval, and its new connections add to the
-load. `_Strain` then slows the pace.
+On an overloaded machine, librdkafka's heartbeats time out with such a short interval, and its reconnects add to the
+load. `_Strain` then lengthens the interval.
 """
 
 from __future__ import annotations
@@ -39,17 +40,17 @@ R = TypeVar("R")
 S = TypeVar("S")
 
 _EARLY: Final = 0.8
-"""A member that sends a heartbeat before this part of its interval is over wants the response now."""
+"""A heartbeat that arrives before this fraction of the interval has passed is answered immediately."""
 _JAVA_REST_PER_INTERVAL: Final = 10
-"""Java's interval doubles as long as it stays within this fraction of the time at rest."""
+"""A Java client's interval doubles as long as the group has been idle for at least this many intervals."""
 _STRAIN_STEP_MS: Final = 500
-"""Signs of strain within this time count once."""
+"""Signs of overload within this time count as one."""
 _STRAIN_MS: Final = 20_000
 _DOUBLINGS_MAX: Final = 6
 
 
 class _Strain:
-    """The shortest interval: it doubles with each sign of a starved machine, and halves after a time without any."""
+    """Tracks the minimum heartbeat interval, which doubles on each sign of overload and halves after 20 s without."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self._doublings, self._since_ms = clock, 0, -math.inf
@@ -70,7 +71,7 @@ class _Strain:
 
 
 class _Beat(NamedTuple):
-    """The last heartbeat of a connection. `content`: its response, with Kafka's interval."""
+    """A connection's previous heartbeat. `content` is the encoded response before its interval was adapted."""
 
     group_id: str
     content: bytes
@@ -81,7 +82,7 @@ class _Beat(NamedTuple):
 
 
 class Heartbeats:
-    """Those of one broker. `times(group_id, protocol)` returns the times of a group."""
+    """Serves one broker's heartbeats. `times(group_id, protocol)` returns a group's timeouts and intervals."""
 
     def __init__(
         self,
@@ -102,15 +103,19 @@ class Heartbeats:
         failed: Callable[[int], R],
         respond: Callable[[R], S],
     ) -> S | Reply[S]:
-        """`respond` makes the response of the result of `command` or `failed`. All run again for a held heartbeat."""
+        """Run a heartbeat `command` on the group's shard, and hold the response if the group is idle.
+
+        `respond` converts the result of `command` or `failed` to the response. These callbacks run again if the group
+        changes while the heartbeat is held.
+        """
         group_id = request.group_id
 
         def decide(is_repeated: bool, shard: GroupShard) -> Decision[R, Entry]:
             decision = command(shard.check_dissolved(group_id, request.member_epoch))
-            if is_repeated:  # the session counts from the arrival of the request
+            if is_repeated:  # the session timeout counts from the request's arrival
                 session = "session", group_id, request.member_id
                 decision.lasting_timers = [timer for timer in decision.lasting_timers if timer.key != session]
-            elif getattr(request, "shutdown_application", False):  # the only change without a record
+            elif getattr(request, "shutdown_application", False):  # the only change that writes no record
                 shard.changed(group_id)
             return decision
 
@@ -122,6 +127,7 @@ class Heartbeats:
         return self._steps.begin(self._paced(context.long_poll, context.api_version, request, execute))
 
     def _paced(self, poll: LongPoll, version: int, request: Any, execute: Callable[[bool], Any]) -> Work[Any]:
+        """Execute a heartbeat, hold it while nothing changes, and choose the interval for the response."""
         group_id, now_ms = request.group_id, self._clock.monotonic_ms
         arrived_ms, last, poll.last_heartbeat = now_ms(), poll.last_heartbeat, None
         if last is None and not poll.is_java:
@@ -169,7 +175,7 @@ class Heartbeats:
                 self._strain.note()
 
     def _note_connection(self, request: Any) -> None:
-        """A member that goes on with a new connection has probably given up a heartbeat on its last one."""
+        """Count it as overload if a known member reconnects, since its last heartbeat has probably timed out."""
         group = _group(self._shard(request.group_id), request.group_id)
         if request.member_epoch > 0 and group is not None and request.member_id in group.paced:
             self._strain.note()
@@ -186,7 +192,10 @@ def _group(shard: GroupShard | None, group_id: str) -> EpochGroup[Any] | None:
 
 
 def _changes(shard: GroupShard | None, request: Any) -> int | None:
-    """How often the group has changed. None: the member is gone or must give up work, or an assignment is due."""
+    """Return the group's change counter, or None if the heartbeat must not be held.
+
+    That is the case if the member is gone or must revoke partitions or tasks, or if a new assignment is due.
+    """
     group = _group(shard, request.group_id)
     if group is None or (member := group.members.get(request.member_id)) is None:
         return None

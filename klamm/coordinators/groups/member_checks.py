@@ -1,4 +1,4 @@
-"""Checks of heartbeats that groups of the newer protocols share, with Kafka's messages: some clients show them."""
+"""Heartbeat checks shared by consumer, share and streams groups. The messages are Kafka's, as clients show them."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from klamm.kproto.errors import KafkaError
 JOINS: Final = 0
 LEAVES: Final = -1
 STATIC_LEAVE: Final = -2
-"""Special member epochs. After a static leave, a member keeps its work until its session ends."""
+"""Special member epochs. After a static leave, a member keeps its assignment until its session expires."""
 
 
 class EpochMember(Protocol):
-    """A member of a group whose members have epochs."""
+    """A member of a consumer, share or streams group."""
 
     @property
     def member_id(self) -> str: ...
@@ -30,13 +30,16 @@ M = TypeVar("M", bound=EpochMember)
 
 
 def require(condition: object, message: str) -> None:
-    """Raises INVALID_REQUEST unless the condition is true."""
+    """Raise INVALID_REQUEST with `message` unless `condition` is true."""
     if not condition:
         raise KafkaError(errors.INVALID_REQUEST, message)
 
 
 def check_epoch(kind: str, member: EpochMember, epoch: int, has_lost_response: bool) -> None:
-    """Raises FENCED_MEMBER_EPOCH. The previous epoch is accepted if a response may have been lost."""
+    """Raise FENCED_MEMBER_EPOCH if `epoch` is wrong.
+
+    The previous epoch is accepted if a response may have been lost.
+    """
     if epoch in (JOINS, member.epoch):
         return
     if epoch == member.previous_epoch and epoch < member.epoch and has_lost_response:
@@ -53,7 +56,10 @@ def check_epoch(kind: str, member: EpochMember, epoch: int, has_lost_response: b
 
 
 def check_static(member: M | None, member_id: str, instance_id: str) -> M:
-    """The member with an instance id. Raises UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if it has another member id."""
+    """Validate and return the static member that was looked up by `instance_id`.
+
+    Raises UNKNOWN_MEMBER_ID if there is none, or FENCED_INSTANCE_ID if it has a different member id.
+    """
     if member is None:
         raise KafkaError(errors.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown.")
     if member.member_id != member_id:
@@ -65,7 +71,7 @@ def check_static(member: M | None, member_id: str, instance_id: str) -> M:
 
 
 def check_released(member: EpochMember, member_id: str, instance_id: str) -> None:
-    """Raises UNRELEASED_INSTANCE_ID unless the member with that instance id has left."""
+    """Raise UNRELEASED_INSTANCE_ID unless `member`, the current owner of the instance id, has left."""
     if member.epoch != STATIC_LEAVE:
         raise KafkaError(
             errors.UNRELEASED_INSTANCE_ID,

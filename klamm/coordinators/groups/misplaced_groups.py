@@ -1,7 +1,7 @@
-"""Moves groups to the partition of `__consumer_offsets` where Kafka looks for them.
+"""Moves groups to the `__consumer_offsets` partition in which Kafka looks for them.
 
-klamm has used another rule for the names with a negative hash. Directories from that time have these groups in other
-partitions; a group is moved as soon as this broker leads both.
+Earlier klamm versions partitioned group ids with a negative hash differently, so their data directories have these
+groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ log = logging.getLogger(__name__)
 
 
 class MisplacedGroups:
-    """All misplaced groups of one broker."""
+    """Finds and moves the misplaced groups of one broker."""
 
     def __init__(self, runtime: Callable[[], CoordinatorRuntime[GroupShard]]) -> None:
         self._runtime = runtime
 
     def moves(self) -> Iterator[Callable[[], Decision[None, Entry]]]:
-        """Commands that move a group each, for all groups whose two partitions are loaded."""
+        """Yield a move command for each misplaced group whose source and target partitions are both loaded."""
         runtime = self._runtime()
         shards = {shard.index: shard for shard in runtime.shards}
         for shard in shards.values():
@@ -48,7 +48,7 @@ class MisplacedGroups:
         runtime = self._runtime()
 
         def copy(shard: GroupShard) -> Decision[int, Entry]:
-            # A group that is there already has newer offsets.
+            # If the target already has the group, its offsets are newer.
             return Decision(errors.NONE, [] if group_id in shard.groups else _copies(group_id, source), is_atomic=False)
 
         def copied(code: int | Exception) -> None:
@@ -68,7 +68,7 @@ class MisplacedGroups:
 
 
 def _copies(group_id: str, source: GroupShard) -> list[Entry]:
-    """The records of a group. Members of a classic group can go on."""
+    """Build the records that recreate a group and its offsets. A classic group keeps its members."""
     records: list[Entry] = []
     group = source.groups.get(group_id)
     if isinstance(group, ClassicGroup) and group.protocol_type is not None:

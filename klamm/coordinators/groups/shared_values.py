@@ -1,4 +1,4 @@
-"""One object for equal values: thousands of groups may have the same topics and timeouts."""
+"""Interns equal values to save memory: thousands of groups may have the same topics and timeouts."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ T = TypeVar("T")
 
 _KEPT: Final = 1000
 _SMALL_SET: Final = 32
-"""Larger sets are more seldom equal, and would stay in memory."""
+"""Larger sets are not interned, because they are rarely equal and the cache would keep them alive."""
 
 
 def shared_set(items: Iterable[T]) -> frozenset[T]:
-    """A frozenset of `items`, which takes 216 bytes if it is small."""
+    """Return a frozenset of `items`, interned if it is small. Even the smallest frozenset takes 216 bytes."""
     found = frozenset(items)
     return shared(found) if len(found) <= _SMALL_SET else found
 
 
 @lru_cache(_KEPT, typed=True)
 def shared(value: Any) -> Any:
-    """`value`, or the equal one that was given lately."""
+    """Return a recently seen object that equals `value`, or else `value` itself."""
     return value

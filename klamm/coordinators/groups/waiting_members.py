@@ -1,4 +1,4 @@
-"""Members of classic groups whose requests wait for other members."""
+"""Finds classic groups in which members are waiting for other members."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from klamm.tuples import NamedTuple
 
 
 class WaitingGroup(NamedTuple):
-    """A rebalance. `waiting`: (client id, host) of those that wait, `missing`: (member id, client id) of the others.
+    """A classic group that is in the middle of a rebalance.
 
-    `timeout_ms`: how long the group waits for them, from `since_ms` on.
+    `waiting` holds (client id, host) for each member with a pending request. `missing` holds (member id, client id) for
+    each member that they are waiting for. The wait ends `timeout_ms` after `since_ms`.
     """
 
     group_id: str
@@ -24,7 +25,7 @@ class WaitingGroup(NamedTuple):
 
 
 def waiting_groups(groups: Iterable[Group]) -> Iterator[WaitingGroup]:
-    """The groups in which members wait for others to join, or for the assignment of their leader."""
+    """Yield the groups whose members wait for others to join, or for the leader's assignment."""
     for group in groups:
         if not isinstance(group, ClassicGroup) or group.state not in (PREPARING_REBALANCE, COMPLETING_REBALANCE):
             continue

@@ -1,6 +1,6 @@
-"""XXH3 with 64 bits and without a seed, the hash of topics in the records of groups.
+"""Unseeded 64-bit XXH3, which Kafka uses for the topic hashes in group records.
 
-Inputs are short, and results are kept, so the time does not matter.
+Pure Python is fast enough, because inputs are short and results are cached.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _LANES: Final = struct.Struct("<8Q")
 
 
 def xxh3_64(data: bytes) -> int:
-    """The hash as Java's signed number."""
+    """Return the hash of `data` as a signed number, like a Java `long`."""
     size = len(data)
     if size <= 16:
         result = _short(data)

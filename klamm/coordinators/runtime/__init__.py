@@ -1,4 +1,4 @@
-"""All coordinators load, run and commit their shards here. This package knows no kind of state.
+"""The runtime that loads, runs and commits the shards of all coordinators, whatever state they hold.
 
 Begin with `shard.py`, the interface, and `coordinator_runtime.py`.
 """

@@ -15,10 +15,11 @@ _new = tuple.__new__  # takes a third of the time of the constructor
 
 
 class Changes(Decision[Any, Entry]):
-    """Records to append and timers to set, in order. Each command creates one and passes it to the methods it calls.
+    """The records to append and the timers to set for one command.
 
-    With its response it becomes the decision. Timers are set even if the log refuses the records, as state in memory
-    has changed already. Those that belong to the state in the log are only set `if_appended`.
+    Each command creates a `Changes`, passes it to the methods that it calls, and turns it into a `Decision` with
+    `decide`. By default, timers are set even if the append fails, because in-memory state has already changed. Pass
+    `if_appended` for timers that belong to persisted state.
     """
 
     __slots__ = ()

@@ -1,7 +1,7 @@
-"""Appends many records a portion at a time, such as tombstones for all offsets of a deleted topic.
+"""Appends many records in chunks, for example the tombstones for all offsets of a deleted topic.
 
-Together they may exceed the size of a batch, and the time that the event loop has for one step. They need not be
-atomic: the next cleanup appends what is missing after a failure.
+A single append could exceed the maximum batch size and block the event loop. These records need not be atomic: after a
+failure, the next cleanup appends the missing ones.
 """
 
 from __future__ import annotations
@@ -14,14 +14,13 @@ from klamm.log.state_machine import Decision, Driver
 
 STEPS: Final = 200
 KEY_BYTES: Final = 16384
-"""The size of all keys in a portion. `max.message.bytes` is rarely less."""
+"""The limit for the total key size of a chunk. `max.message.bytes` is rarely smaller."""
 
 
 def write_in_portions(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
-    """Append `records`, and yield after each portion. Raises KafkaError if the log does.
+    """Append `records` in chunks, yielding after each chunk. Raises KafkaError if an append fails.
 
-    None is a step without a record. The iterable may pause at any item: all records before it are applied by then, or
-    are in the same portion.
+    An item of None is a step without a record. Whenever the iteration pauses, all earlier records have been applied.
     """
     portion: list[CoordinatorRecord] = []
     size = steps = 0

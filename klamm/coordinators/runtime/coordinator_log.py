@@ -42,7 +42,7 @@ class CoordinatorPartition(Protocol):
         ...
 
     def read(self, offset: int, max_bytes: int) -> RecordBytes:
-        """Whole batches from the one that holds `offset` on, at least one, up to the log's end; empty at the end."""
+        """Read whole batches, at least one, starting with the batch that contains `offset`. Empty at the log end."""
         ...
 
     @property
@@ -83,12 +83,12 @@ _TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_
 
 
 def coordinator_error(code: int) -> int:
-    """The error code for a coordinator's clients when an append fails: old ones retry only on coordinator errors."""
+    """Translate an append error to a code for the coordinator's clients. Old clients retry only coordinator errors."""
     return _CLIENT_CODES.get(code, code)
 
 
 class CoordinatorLog:
-    """A `RecordLog` on one partition."""
+    """The `RecordLog` implementation that writes to a partition."""
 
     def __init__(
         self,
@@ -97,12 +97,12 @@ class CoordinatorLog:
         compression: int = 0,
         begin_batch: Callable[[int, int], None] | None = None,
     ) -> None:
-        """`compression`: the codec's number. `begin_batch`: see `Shard`."""
+        """`compression` is the codec id. `begin_batch` is the shard's `Shard.begin_batch`."""
         self._partition, self._clock, self._compression = partition, clock, compression
         self._begin_batch = begin_batch
 
     def append(self, records: Sequence[Entry]) -> int:
-        """Append as one batch; returns the next offset. Raises KafkaError with a code for the coordinator's clients."""
+        """Append the records as one batch and return the next offset. Raises KafkaError with a client-facing code."""
         try:
             first_offset, last_offset = self._partition.append(self._batch(records))
         except KafkaError as error:
@@ -130,7 +130,7 @@ class CoordinatorLog:
 
 
 class ReadBatch(NamedTuple):
-    """`entries` are decoded one by one."""
+    """A batch read from the log. Its `entries` are decoded lazily."""
 
     base_offset: int
     next_offset: int
@@ -138,9 +138,9 @@ class ReadBatch(NamedTuple):
 
 
 def read_batches(data: RecordBytes, from_offset: int, types: RecordTypes) -> Iterator[ReadBatch]:
-    """The batches of `data`, with their entries from `from_offset` on.
+    """Yield the batches in `data`, skipping entries before `from_offset`.
 
-    Raises ProtocolError for damage: a coordinator must not serve half of its state.
+    Raises ProtocolError on corrupt data, because a coordinator must not serve partial state.
     """
     for batch in batches(data):
         yield ReadBatch(batch.base_offset, batch.next_offset, _entries(batch, from_offset, types))

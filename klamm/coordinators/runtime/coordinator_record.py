@@ -1,6 +1,7 @@
-"""Entries of the coordinators' topics: records with a typed key and value, and the ends of transactions.
+"""The entries of coordinator topics: records with a typed key and value, and transaction markers.
 
-On disk a key is an int16 record type and version 0 of the key, a value an int16 version and the body in that version.
+On disk, a key is an int16 record type followed by the key in version 0. A value is an int16 version followed by the
+value in that version.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ class Producer(NamedTuple):
 
 
 class CoordinatorRecord(NamedTuple):
-    """`value` is None in a tombstone. `version` is the one to write the value in."""
+    """A record with a typed key and value. `value` is None in a tombstone, and is encoded in `version`."""
 
     key: Message
     value: Message | None
     version: int = 0
     producer: Producer | None = None
-    """Set if the record takes effect with the end of a transaction. All records of a batch have the same."""
+    """Set if the record only takes effect when a transaction commits. It must be the same throughout a batch."""
     as_bytes: tuple[bytes, bytes | None] | None = None
     """The encoded key and value, if they have been encoded already."""
 
@@ -45,7 +46,7 @@ class CoordinatorRecord(NamedTuple):
 
 
 class EndTransaction(NamedTuple):
-    """A transaction marker: the records of `producer` before it take effect, or are dropped. A batch of its own."""
+    """A transaction marker, which commits or drops the earlier records of `producer`. It is a batch by itself."""
 
     producer: Producer
     is_commit: bool
@@ -59,14 +60,14 @@ RecordTypes: TypeAlias = Mapping[int, tuple[type[Message], type[Message]]]
 
 
 def record_types(pairs: Iterable[tuple[type[Message], type[Message]]]) -> RecordTypes:
-    """The table for `decode_record`, from the classes of keys and values."""
+    """Build the lookup table for `decode_record` from (key class, value class) pairs."""
     return {key.__schema__.key: (key, value) for key, value in pairs}
 
 
 def decode_record(types: RecordTypes, key: bytes | None, value: bytes | None) -> CoordinatorRecord | None:
-    """Decode a record; None if its type is not in `types`, which a later Kafka may have written. Kafka skips it too.
+    """Decode a record. Like Kafka, return None for an unknown record type, which a newer version may have written.
 
-    Raises ProtocolError if the bytes are damaged or the value's version is unknown.
+    Raises ProtocolError if the bytes are corrupt or the value's version is unknown.
     """
     if key is None or len(key) < 2:
         raise ProtocolError(f"a coordinator record with a key of {0 if key is None else len(key)} bytes")

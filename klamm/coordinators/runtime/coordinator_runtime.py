@@ -1,7 +1,7 @@
-"""Runs the shards of one kind of coordinator: one for each partition of its topic that this broker leads.
+"""Runs a coordinator's shards, one for each partition of its topic that this broker leads.
 
-The runtime loads a shard's log, finds the shard for a key, runs commands, and appends, applies and commits their
-records. It knows nothing of what a shard keeps.
+The runtime loads a shard's log, routes keys to shards, runs commands, and appends, applies and commits their records.
+It is independent of the state that shards hold.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ R = TypeVar("R")
 S = TypeVar("S", bound=Shard)
 
 RETRY_MS: Final = 1000.0
-"""The pause after the first failed attempt to load a shard. It doubles with each further one."""
+"""The initial backoff after a shard fails to load. It doubles with each further failure."""
 RETRY_MS_MAX: Final = 300000.0
 
 
 class ShardState(Enum):
-    """INITIAL: waits for its turn to load. FAILED: the log could not be read, and will be tried again."""
+    """A shard's load state. INITIAL means queued for loading. FAILED means that loading failed and will be retried."""
 
     INITIAL = "initial"
     LOADING = "loading"
@@ -51,7 +51,7 @@ class ShardState(Enum):
 
 
 class Active(NamedTuple, Generic[S]):
-    """A shard that has been loaded, from the log up to `end_offset`, at the monotonic time `loaded_ms`."""
+    """A loaded shard and its driver. Loading reached `end_offset` at the monotonic time `loaded_ms`."""
 
     shard: S
     driver: Driver[Entry]
@@ -71,11 +71,11 @@ class _Led(Generic[S]):
         self.active: Active[S] | None = None
         self.failures = 0
         self.timer: Timer | None = None
-        """The next attempt to load, or the next cleanup."""
+        """The timer for the next load attempt or cleanup."""
 
 
 class CoordinatorRuntime(Generic[S]):
-    """The shards of one broker. `new_shard(index, partition)` creates an empty one."""
+    """Manages one coordinator's shards on this broker. `new_shard(index, partition)` creates an empty shard."""
 
     def __init__(
         self,
@@ -87,24 +87,24 @@ class CoordinatorRuntime(Generic[S]):
     ) -> None:
         """`partition_count` returns how many partitions the topic has, or will have when it is created.
 
-        The number is fixed once this broker leads a partition: keys do not move while it runs.
+        The count is frozen once this broker leads a partition, so keys never move while the broker runs.
         """
         self._settings, self._new_shard = settings, new_shard
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._count_partitions, self._image = partition_count, image
         self._partition_count = 0
         self._announced: MetadataImage | None = None
-        """The last image that the shards have been passed. Later ones may be queued behind a load."""
+        """The latest metadata image passed to the shards. Newer ones may be queued behind a load."""
         self._led: dict[int, _Led[S]] = {}
         self._lane = Lane(runtime.steps)
         self.is_closed = False
         self.loads: deque[tuple[float, float]] = deque(maxlen=100)
-        """The last ones: when each ended in monotonic time, and how long it took."""
+        """The monotonic end time and the duration of each recent load."""
 
     # Leadership
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """This broker has become the leader of a partition: load its shard."""
+        """Load the shard of a partition that this broker now leads."""
         self.on_resigned(index)
         self._partition_count = self._partition_count or self._count_partitions()
         led: _Led[S] = _Led(index, partition)
@@ -112,7 +112,7 @@ class CoordinatorRuntime(Generic[S]):
         self._lane.do(self._load(led))
 
     def on_resigned(self, index: int) -> None:
-        """This broker leads the partition no longer: unload its shard. Clients have to find the new coordinator."""
+        """Unload the shard of a partition that this broker no longer leads. Pending requests get NOT_COORDINATOR."""
         led = self._led.pop(index, None)
         if led is None:
             return
@@ -123,7 +123,7 @@ class CoordinatorRuntime(Generic[S]):
             led.active.shard.unloaded(errors.NOT_COORDINATOR)
 
     def close(self) -> None:
-        """The broker stops."""
+        """Unload all shards when the broker shuts down."""
         self.is_closed = True
         self._lane.close()
         for index in list(self._led):
@@ -131,7 +131,7 @@ class CoordinatorRuntime(Generic[S]):
 
     def _load(self, led: _Led[S]) -> Iterator[None]:
         if led.state is ShardState.INITIAL:
-            led.state = ShardState.LOADING  # a failed one stays so: its clients are not to wait for each attempt
+            led.state = ShardState.LOADING  # a FAILED shard stays FAILED, so that clients do not wait for each retry
         begun_ms = self._clock.monotonic_ms()
         shard = self._new_shard(led.index, led.partition)
         loading = load(shard, led.partition, self._settings)
@@ -191,10 +191,10 @@ class CoordinatorRuntime(Generic[S]):
     def _is_led(self, led: _Led[S]) -> bool:
         return self._led.get(led.index) is led
 
-    # Work without a request
+    # Background work
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The metadata has changed."""
+        """Pass a metadata change on to the shards, after any loads that are queued."""
         if self._announced is None:
             self._announced = delta.image
         self._lane.do(self._announce(delta, image))
@@ -213,7 +213,10 @@ class CoordinatorRuntime(Generic[S]):
         led.timer = self._kafka_clock.call_later(self._settings.cleanup_interval_ms, clean_up)
 
     def clean_up_now(self) -> Reply[None]:
-        """Clean up all shards, after those that are loading. Resolves when the records are appended."""
+        """Run the cleanup of all shards once pending loads are done.
+
+        The reply resolves when the records are appended.
+        """
 
         def clean_up() -> Iterator[None]:
             for led in list(self._led.values()):
@@ -226,7 +229,7 @@ class CoordinatorRuntime(Generic[S]):
     def _write(
         self, led: _Led[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]
     ) -> Iterator[None]:
-        """Append in portions, while this broker leads the partition."""
+        """Append records in chunks, stopping if this broker loses the partition's leadership."""
         if not self._is_led(led):
             return
         try:
@@ -240,11 +243,11 @@ class CoordinatorRuntime(Generic[S]):
     # Requests
 
     def partition_for(self, key: str) -> int:
-        """The partition that keeps the state of a key."""
+        """Return the partition that stores the state of `key`."""
         return partition_for(key, self._partition_count or self._count_partitions())
 
     def shard(self, key: str) -> S:
-        """The shard of a key. Raises KafkaError if it is not active here."""
+        """Return the shard of `key`. Raises KafkaError if it is not active on this broker."""
         return self._find(key).shard
 
     @property
@@ -254,22 +257,25 @@ class CoordinatorRuntime(Generic[S]):
 
     @property
     def active(self) -> list[Active[S]]:
-        """The same with their drivers."""
+        """All active shards, with their drivers."""
         return [led.active for led in self._led.values() if led.active is not None]
 
     @property
     def is_loading(self) -> bool:
-        """Whether a shard is not active yet. A failed one does not count."""
+        """Whether any shard is loading or queued for loading. Failed shards do not count."""
         return any(led.state in (ShardState.INITIAL, ShardState.LOADING) for led in self._led.values())
 
     def execute(self, key: str, command: Callable[[S], Decision[R, Entry]], failed: Callable[[int], R]) -> R | Reply[R]:
-        """Run `command` on the shard of a key. The response waits for the commit. `failed(code)` is that of errors."""
+        """Run `command` on the shard of `key`. The response waits until the command's records are committed.
+
+        On an error, the response is `failed(code)`.
+        """
         return self.execute_at(partition_for(key, self._partition_count) if self._led else -1, command, failed)
 
     def execute_at(
         self, index: int, command: Callable[[S], Decision[R, Entry]], failed: Callable[[int], R]
     ) -> R | Reply[R]:
-        """The same on the shard of a partition."""
+        """Run `command` like `execute`, but on the shard of partition `index`."""
         try:
             active = self._active(index)
             return active.driver.execute(partial(command, active.shard), failed)
@@ -282,16 +288,16 @@ class CoordinatorRuntime(Generic[S]):
         driver.run(partial(command, shard))
 
     def read(self, key: str, query: Callable[[S], R], failed: Callable[[int], R]) -> R:
-        """The result of a query, at once: it has to read what is committed."""
+        """Run `query` on the shard of `key` without waiting. The query must read only committed state."""
         try:
             return query(self.shard(key))
         except KafkaError as error:
             return failed(error.code)
 
     def is_behind(self, key: str) -> bool:
-        """Whether `read` may return an earlier state than the last coordinator did.
+        """Return whether `read` could see an older state than the previous coordinator has shown.
 
-        The high watermark of a new leader rises to that of the last one with the first fetches of its followers.
+        A new leader's high watermark only catches up with the previous leader's once its followers have fetched.
         """
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
         return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset

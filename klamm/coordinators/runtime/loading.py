@@ -1,4 +1,4 @@
-"""Reads a partition into a shard, in short steps."""
+"""Replays a partition's log into a shard, in short steps."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
 
 ENTRIES_PER_STEP: Final = 50
 READ_BYTES_MAX: Final = 262144
-"""The limit of `load_buffer_size_bytes`, as no request is served while the disk reads."""
+"""The cap on `load_buffer_size_bytes`, because disk reads block the event loop."""
 
 
 def load(shard: Shard, partition: CoordinatorPartition, settings: ShardSettings) -> Generator[None, None, int]:
-    """Apply the whole log to `shard`, with a yield after every few entries; returns the next offset.
+    """Apply the whole log to `shard`, yielding after every few entries. Return the log end offset.
 
     Raises KafkaError or ProtocolError if the log cannot be read.
     """

@@ -13,9 +13,9 @@ _POWERS: Final = tuple(pow(31, exponent, 1 << 32) for exponent in range(128))
 
 
 def java_hash(text: str) -> int:
-    """Java's `String.hashCode`: over UTF-16 units, as a signed 32-bit number."""
+    """Return Java's `String.hashCode`, a signed 32-bit hash over UTF-16 code units."""
     if len(text) <= len(_POWERS) and text.isascii():
-        # The same sum without a loop in Python: large groups need the hash of every member.
+        # Fast path without a Python loop, because large groups hash every member id.
         h = sum(map(mul, text[::-1].encode(), _POWERS)) & 0xFFFFFFFF
         return h - (1 << 32) if h >> 31 else h
     units = text.encode("utf-16-be", "surrogatepass")
@@ -26,13 +26,13 @@ def java_hash(text: str) -> int:
 
 
 def java_bucket(text: str) -> int:
-    """The bucket of a string in a Java `HashMap` with 16 buckets, which is the order of iteration in Kafka."""
+    """Return a string's bucket in a Java `HashMap` of 16 buckets, which determines Kafka's iteration order."""
     h = java_hash(text) & 0xFFFFFFFF
     return (h ^ h >> 16) & 15
 
 
 @lru_cache(maxsize=4096)
 def partition_for(key: str, partition_count: int) -> int:
-    """The partition of a group id, transactional id or share partition key."""
+    """Return the partition for a group id, transactional id or share partition key."""
     h = java_hash(key)
-    return 0 if h == -(1 << 31) else abs(h) % partition_count  # Java has no positive number for the lowest one
+    return 0 if h == -(1 << 31) else abs(h) % partition_count  # Kafka maps Integer.MIN_VALUE to 0

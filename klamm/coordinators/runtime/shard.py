@@ -23,41 +23,41 @@ class Shard(Protocol):
     """
 
     def begin_batch(self, base_offset: int, next_offset: int) -> None:
-        """The entries that are applied next are a batch with these offsets, just appended or read from the log."""
+        """Announce the offsets of the batch whose entries are applied next, after an append or while loading."""
         ...
 
     def apply(self, record: Entry) -> None:
-        """Apply an entry of the log. Must accept all that a log may contain."""
+        """Apply a log entry. This must accept anything that the log may contain."""
         ...
 
     def loaded(self, image: MetadataImage) -> Iterable[Command]:
-        """The log has been applied, and the shard is active. Returns commands to run, each in a step of its own.
+        """Return the commands to run, each in a separate step, now that the log is loaded and the shard is active.
 
-        They set timers, or continue what an earlier leader has begun, such as transactions without markers.
+        They set timers or finish the previous leader's work, such as transactions whose markers are missing.
         """
         ...
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> Iterable[CoordinatorRecord | None]:
-        """The metadata has changed since `loaded`. Returns records to append: see `write_in_portions`."""
+        """Handle a metadata change after `loaded`. Return records to append with `write_in_portions`."""
         ...
 
     def clean_up(self) -> Iterable[CoordinatorRecord | None]:
-        """Called every `cleanup_interval_ms`. Returns records to append, such as tombstones for expired state."""
+        """Return records to append every `cleanup_interval_ms`, such as tombstones for expired state."""
         ...
 
     def unloaded(self, code: int) -> None:
-        """This broker no longer leads the partition, or stops. Resolve all pending replies with `code`."""
+        """Fail all pending replies with `code`, because this broker lost the partition or is shutting down."""
         ...
 
 
 class ShardSettings(NamedTuple):
-    """The topic of one kind of shard, and how it is read and written. Defaults are Kafka's for groups."""
+    """A coordinator's topic and its read and write settings. The defaults are Kafka's for `__consumer_offsets`."""
 
     topic: str
     record_types: RecordTypes
-    """Records of other types are skipped."""
+    """The record types to decode. Records of other types are skipped."""
     compression: int = 0
-    """The codec's number."""
+    """The compression codec id."""
     load_buffer_size_bytes: int = 5242880
     commit_timeout_ms: float = 5000
     cleanup_interval_ms: float = 600000

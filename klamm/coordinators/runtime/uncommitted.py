@@ -1,6 +1,7 @@
-"""The committed state of a shard, for readers that do not wait: administrators, and consumers that look up offsets.
+"""Lets readers that do not wait for a commit, such as admin requests and OffsetFetch, see only committed state.
 
-Kafka's tables keep snapshots. Here the few changes above the high watermark are kept with the values before them.
+Kafka uses snapshots of its timeline data structures for this. klamm keeps an undo log instead: the previous value of
+each change above the high watermark.
 """
 
 from __future__ import annotations
@@ -10,23 +11,23 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
 Key: TypeAlias = tuple[str, int] | None
-"""Topic and partition of an offset; None is the group itself."""
+"""The topic and partition of an offset, or None for the group itself."""
 
 
 class Uncommitted:
-    """The values that uncommitted records have replaced, by group."""
+    """An undo log of the values that uncommitted records have replaced, by group id or transactional id."""
 
     def __init__(self, high_watermark: Callable[[], int] = lambda: 0) -> None:
         self._high_watermark = high_watermark
         self._end_offset = 0
         self._order: deque[tuple[int, str]] = deque()
-        """The next offset after the batch of each change, and its group."""
+        """The batch end offset and the group of each change, oldest first."""
         self._before: dict[str, deque[tuple[Key, Any]]] = {}
         self.is_open = False
-        """Whether the batch that is being applied is uncommitted: only then values have to be remembered."""
+        """Whether the batch being applied is uncommitted. Only then must callers `remember` old values."""
 
     def appended(self, end_offset: int) -> None:
-        """A batch is about to be applied; `end_offset` is the next offset after it."""
+        """Announce the batch that is applied next. `end_offset` is the offset after its last record."""
         self._end_offset = end_offset
         self.is_open = self._forget() < end_offset
 
@@ -36,7 +37,7 @@ class Uncommitted:
         self._before.setdefault(group_id, deque()).append((key, before))
 
     def before(self, group_id: str) -> dict[Key, Any]:
-        """The committed values of those that have changed since."""
+        """Return the committed value of each of the group's keys that has uncommitted changes."""
         if not self._order:
             return {}
         self._forget()
@@ -44,12 +45,12 @@ class Uncommitted:
         return dict(reversed(self._before.get(group_id, ())))
 
     def groups(self) -> Iterable[str]:
-        """The groups with uncommitted changes."""
+        """Return the ids of the groups with uncommitted changes."""
         self._forget()
         return self._before
 
     def _forget(self) -> int:
-        """Drop the changes that are committed by now. Returns the high watermark."""
+        """Drop the changes that have been committed, and return the high watermark."""
         high_watermark, order = self._high_watermark(), self._order
         while order and order[0][0] <= high_watermark:
             _, group_id = order.popleft()

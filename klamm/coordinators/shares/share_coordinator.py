@@ -1,7 +1,7 @@
-"""The share coordinator of one broker: runs each request as a command on the shard of its share partition.
+"""The share coordinator of one broker, which runs each request as a command on the share partition's shard.
 
-A broker coordinates the share partitions whose `__share_group_state` partition it leads. Leaders of partitions and
-group coordinators send the requests.
+A broker coordinates the share partitions whose `__share_group_state` partition it leads. The requests come from
+partition leaders and group coordinators.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ R = TypeVar("R")
 
 
 class Refusal(NamedTuple):
-    """Why a share partition's request is refused. A value, as an error would fail the whole request."""
+    """The error for one share partition. It is returned, not raised, so that the rest of the request succeeds."""
 
     code: int
     message: str
@@ -48,7 +48,7 @@ _DONE: Final = Decision[None, "Entry"](None)
 
 
 class ShareCoordinator:
-    """All share partitions that this broker coordinates."""
+    """Serves the requests for all share partitions that this broker coordinates."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class ShareCoordinator:
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage],
     ) -> None:
-        """`partition_count`: see `CoordinatorRuntime`."""
+        """`partition_count` is passed to `CoordinatorRuntime`."""
         self._settings, self._kafka_clock = settings, runtime.kafka_clock
         self.runtime: CoordinatorRuntime[ShareShard] = CoordinatorRuntime(
             ShardSettings(
@@ -77,23 +77,26 @@ class ShareCoordinator:
         self._timer: Timer | None = None
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """This broker leads a partition. Until it is loaded its keys are COORDINATOR_LOAD_IN_PROGRESS."""
+        """Start loading a partition that this broker now leads.
+
+        Until then, its keys get COORDINATOR_LOAD_IN_PROGRESS.
+        """
         self._led[index] = partition
         self.runtime.on_leadership(index, partition)
         if self._timer is None:
             self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
     def on_resigned(self, index: int) -> None:
-        """Another broker leads the partition: its keys are NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads. Its keys then get NOT_COORDINATOR."""
         self._led.pop(index, None)
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The metadata has changed."""
+        """Pass a metadata change on to the shards."""
         self.runtime.on_image(delta, image)
 
     def close(self) -> None:
-        """The broker stops."""
+        """Unload all shards when the broker shuts down."""
         if self._timer is not None:
             self._timer.cancel()
         self.runtime.close()
@@ -103,25 +106,25 @@ class ShareCoordinator:
     def initialize(
         self, key: SharePartitionKey, state_epoch: int, start_offset: int
     ) -> Outcome[None] | Reply[Outcome[None]]:
-        """InitializeShareGroupState for one share partition."""
+        """Serve InitializeShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.initialize(key, state_epoch, start_offset))
 
     def read(self, key: SharePartitionKey, leader_epoch: int) -> Outcome[Read] | Reply[Outcome[Read]]:
-        """ReadShareGroupState."""
+        """Serve ReadShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.read(key, leader_epoch))
 
     def write(
         self, key: SharePartitionKey, state_epoch: int, progress: Progress, batches: Sequence[StateBatch]
     ) -> Outcome[None] | Reply[Outcome[None]]:
-        """WriteShareGroupState."""
+        """Serve WriteShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.write(key, state_epoch, progress, batches))
 
     def delete(self, key: SharePartitionKey) -> Outcome[None] | Reply[Outcome[None]]:
-        """DeleteShareGroupState."""
+        """Serve DeleteShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.delete(key))
 
     def summarize(self, key: SharePartitionKey) -> Outcome[Summary] | Reply[Outcome[Summary]]:
-        """ReadShareGroupStateSummary."""
+        """Serve ReadShareGroupStateSummary for one share partition."""
         return self._execute(key, lambda shard: shard.summarize(key))
 
     def _execute(
@@ -130,16 +133,16 @@ class ShareCoordinator:
         def run(shard: ShareShard) -> Decision[Outcome[R], Entry]:
             try:
                 decision = command(shard)
-            except KafkaError as error:  # the runtime would keep the code only
+            except KafkaError as error:  # the runtime would drop the message
                 return Decision(Refusal(error.code, error.message))
             return decision.map(lambda result: result)
 
         return self.runtime.execute(key.text(), run, lambda code: Refusal(code, errors.info(code).message))
 
-    # Work without a request
+    # Background work
 
     def _prune(self) -> None:
-        """Delete the records before the oldest snapshot that is needed, in each partition."""
+        """Delete the records before the oldest snapshot that is still needed, in each led partition."""
         for index, partition in self._led.items():
             self.runtime.execute_at(index, lambda shard, log=partition: _prune(shard, log), lambda _: None)  # type: ignore[misc]
         self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
@@ -151,7 +154,7 @@ def _prune(shard: ShareShard, partition: CoordinatorPartition) -> Decision[None,
         return _DONE
 
     def committed(code: int) -> None:
-        """The newer snapshots cannot be lost any more."""
+        """Delete the old records, now that the newer snapshots are committed."""
         try:
             partition.delete_records(offset)
         except KafkaError as error:

@@ -8,16 +8,16 @@ from klamm.tuples import NamedTuple
 
 
 class TypedSettings(Protocol):
-    """Settings by Kafka's names."""
+    """Typed access to broker settings by their Kafka names."""
 
     def int(self, name: str, /) -> int: ...
 
 
 class ShareSettings(NamedTuple):
-    """Defaults are Kafka's."""
+    """The share coordinator's broker settings, with Kafka's defaults."""
 
     updates_per_snapshot: int = 500
-    """Changes of a share partition's state between two records with the whole state."""
+    """The number of update records that a share partition writes between two snapshots."""
     cold_snapshot_interval_ms: int = 300000
     """A partition without changes gets a new snapshot after this time, so that older records can be deleted."""
     prune_interval_ms: int = 300000
@@ -27,7 +27,7 @@ class ShareSettings(NamedTuple):
 
 
 def share_settings(config: TypedSettings) -> ShareSettings:
-    """The settings of one broker."""
+    """Read the share coordinator's settings from a broker config."""
     return ShareSettings(
         updates_per_snapshot=config.int("share.coordinator.snapshot.update.records.per.snapshot"),
         cold_snapshot_interval_ms=config.int("share.coordinator.cold.partition.snapshot.interval.ms"),

@@ -37,7 +37,7 @@ _UNKNOWN: Final = -1
 
 
 class Summary(NamedTuple):
-    """The state without that of single records. All fields have their defaults for an unknown share partition."""
+    """A share partition's state without its state batches. An unknown share partition has the default values."""
 
     state_epoch: int = 0
     leader_epoch: int = 0
@@ -46,7 +46,7 @@ class Summary(NamedTuple):
 
 
 class Read(NamedTuple):
-    """What a leader gets before it delivers records."""
+    """The state that a partition leader reads before it delivers records."""
 
     state_epoch: int
     start_offset: int
@@ -54,13 +54,13 @@ class Read(NamedTuple):
 
 
 class ShareShard:
-    """A `Shard`. Its commands raise KafkaError if a request is refused."""
+    """The `Shard` implementation for share state. Its commands raise KafkaError to reject a request."""
 
     def __init__(self, settings: ShareSettings, clock: Clock, image: Callable[[], MetadataImage]) -> None:
         self._settings, self._clock, self._image = settings, clock, image
         self._states: dict[SharePartitionKey, ShareState] = {}
         self._offset = self._next_offset = 0
-        """Of the record that is applied next, and of the next batch."""
+        """The offset of the next record to apply, and the offset after the current batch."""
 
     # -- Shard
 
@@ -110,13 +110,13 @@ class ShareShard:
 
     @property
     def first_needed_offset(self) -> int:
-        """All records before it are obsolete."""
+        """The offset of the oldest snapshot in use. All earlier records are obsolete."""
         return min((state.snapshot_offset for state in self._states.values()), default=self._next_offset)
 
     # -- commands
 
     def initialize(self, key: SharePartitionKey, state_epoch: int, start_offset: int) -> Decision[None, Entry]:
-        """Begin with a start offset. The same state epoch may be initialized again."""
+        """Reset a share partition to `start_offset`. Repeating this with the same state epoch is allowed."""
         _check_not_negative(partition_id=key.partition, state_epoch=state_epoch)
         state = self._states.get(key)
         if state is not None and state_epoch < state.state_epoch:
@@ -128,7 +128,7 @@ class ShareShard:
         return Decision(None, [snapshot_record(key, snapshot_epoch, state_epoch, progress, (), now_ms)])
 
     def read(self, key: SharePartitionKey, leader_epoch: int) -> Decision[Read, Entry]:
-        """The state for the leader of the partition. From then on earlier leaders are fenced."""
+        """Return the state for the partition's leader, and fence leaders with an older epoch."""
         _check_not_negative(partition_id=key.partition, leader_epoch=leader_epoch)
         state = self._get(key, "Read")
         _check_leader(state, leader_epoch)
@@ -142,7 +142,7 @@ class ShareShard:
     def write(
         self, key: SharePartitionKey, state_epoch: int, new: Progress, batches: Sequence[StateBatch]
     ) -> Decision[None, Entry]:
-        """Merge changed records into the state. The start offset does not move back."""
+        """Merge state batches into a share partition's state. The start offset never decreases."""
         _check_not_negative(partition_id=key.partition, leader_epoch=new.leader_epoch, state_epoch=state_epoch)
         state = self._get(key, "Write")
         _check_leader(state, new.leader_epoch)
@@ -157,7 +157,7 @@ class ShareShard:
         return Decision(None, [self._record(key, state, progress, batches)])
 
     def delete(self, key: SharePartitionKey) -> Decision[None, Entry]:
-        """Forget a share partition. One that is unknown is no error."""
+        """Delete a share partition's state. It is not an error if there is none."""
         _check_not_negative(partition_id=key.partition)
         self._check_exists(key)
         return Decision(None, [tombstone(key)] if key in self._states else ())
@@ -168,7 +168,7 @@ class ShareShard:
         state = self._states.get(key)
         return Decision(Summary() if state is None else Summary(state.state_epoch, *state.progress))
 
-    # -- parts of commands
+    # -- helpers
 
     def _get(self, key: SharePartitionKey, operation: str) -> ShareState:
         state = self._states.get(key)
@@ -185,7 +185,7 @@ class ShareShard:
     def _record(
         self, key: SharePartitionKey, state: ShareState, progress: Progress, changed: Sequence[StateBatch]
     ) -> CoordinatorRecord:
-        """An update, or a snapshot after enough of them."""
+        """Build an update record, or a snapshot record after `updates_per_snapshot` updates."""
         is_snapshot = state.update_count >= self._settings.updates_per_snapshot
         batches = list(state.batches) if is_snapshot else []
         merge(batches, changed)

@@ -20,29 +20,29 @@ SHARE_RECORD_TYPES: Final = record_types([(ShareSnapshotKey, ShareSnapshotValue)
 
 
 class SharePartitionKey(NamedTuple):
-    """A partition of a topic, as one group reads it."""
+    """The key of a share partition: one topic partition as consumed by one share group."""
 
     group_id: str
     topic_id: bytes
     partition: int
 
     def text(self) -> str:
-        """The key whose hash selects the partition of `__share_group_state`."""
+        """Return the string whose hash selects the `__share_group_state` partition."""
         return f"{self.group_id}:{uuid_text(self.topic_id)}:{self.partition}"
 
 
 class Progress(NamedTuple):
-    """What a leader writes besides the states of records."""
+    """The fields that a partition leader writes in addition to the state batches."""
 
     leader_epoch: int
     start_offset: int
-    """Everything below is delivered. -1: the leader of the partition decides where to begin."""
+    """Delivery of all earlier records is complete. If -1, the partition leader chooses where to start."""
     delivery_complete_count: int
-    """Records after the start offset that are delivered for good; -1 if unknown."""
+    """The number of records after the start offset whose delivery is complete, or -1 if unknown."""
 
 
 class ShareState:
-    """Changed by applying records only."""
+    """A share partition's state. It changes only by applying records."""
 
     __slots__ = (
         "batches",
@@ -57,10 +57,13 @@ class ShareState:
 
     def __init__(self) -> None:
         self.highest_leader_epoch = 0
-        """Requests with a lower one are fenced. Unlike that of `progress` it outlives another initialization."""
+        """Requests with a lower leader epoch are fenced.
+
+        Unlike `progress.leader_epoch`, this survives reinitialization.
+        """
 
     def restore(self, value: ShareSnapshotValue, offset: int) -> None:
-        """Apply a snapshot at an offset of the log."""
+        """Apply the snapshot record at log offset `offset`."""
         self.snapshot_epoch, self.state_epoch, self.snapshot_offset = value.snapshot_epoch, value.state_epoch, offset
         self.write_ms = value.write_timestamp
         self.update_count = 0

@@ -1,6 +1,6 @@
-"""Ranges of offsets with one delivery state, and how later ones are merged into them.
+"""State batches, which are offset ranges with one delivery state, and how new ones are merged in.
 
-Where ranges overlap, the higher delivery count wins, then the higher state: writes of one leader may arrive twice.
+Where ranges overlap, the higher delivery count wins, then the higher state. This makes duplicate writes harmless.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from klamm.tuples import NamedTuple
 AVAILABLE: Final = 0
 ACKNOWLEDGED: Final = 2
 ARCHIVING: Final = 3
-"""On the way to a dead-letter topic."""
+"""The record is being moved to a dead-letter topic."""
 ARCHIVED: Final = 4
 
 
 class StateBatch(NamedTuple):
-    """The records from `first_offset` to `last_offset`, which is included."""
+    """The delivery state of the records from `first_offset` to `last_offset`, inclusive."""
 
     first_offset: int
     last_offset: int
@@ -38,7 +38,7 @@ def merge(batches: list[StateBatch], new: Iterable[StateBatch]) -> None:
 
 
 def cut(batches: list[StateBatch], start_offset: int) -> None:
-    """Remove all below `start_offset`."""
+    """Trim `batches` in place so that they begin no earlier than `start_offset`."""
     passed = bisect_left(batches, start_offset, key=_last_offset)
     del batches[:passed]
     if batches and batches[0].first_offset < start_offset:
@@ -50,9 +50,9 @@ def _last_offset(batch: StateBatch) -> int:
 
 
 def _overlaid(old: list[StateBatch], new: StateBatch) -> Iterable[StateBatch]:
-    """The parts of `old` and `new` in order, each with the state that wins."""
+    """Yield the pieces of `old` and `new` in offset order, each with the state that wins."""
     offset = new.first_offset
-    """Where the rest of `new` begins."""
+    """The first offset of `new` that has not been yielded yet."""
     for batch in old:
         if batch.last_offset < new.first_offset or batch.first_offset > new.last_offset:
             if batch.first_offset > new.last_offset and offset <= new.last_offset:

@@ -1,6 +1,6 @@
-"""Sends the outcome of transactions to the leaders of their partitions (WriteTxnMarkers), until all have it.
+"""Sends transaction markers (WriteTxnMarkers) to partition leaders, retrying until all are written.
 
-Each broker gets one request at a time; markers that are decided meanwhile are sent together with the next one.
+At most one request per broker is in flight. Markers that become due meanwhile are batched into the next request.
 """
 
 from __future__ import annotations
@@ -35,8 +35,10 @@ _DONE: Final = frozenset(
         errors.INVALID_PRODUCER_EPOCH,
     }
 )
-"""With the others than NONE, the partition has no open records of the transaction. Kafka gives the transaction up on
-INVALID_PRODUCER_EPOCH, so that its id stays blocked."""
+"""The error codes after which a marker is not retried, because the partition has no open records of the transaction.
+
+Kafka instead abandons the transaction on INVALID_PRODUCER_EPOCH, which leaves its transactional id blocked.
+"""
 
 
 class MarkerChannel(Protocol):
@@ -47,7 +49,7 @@ class MarkerChannel(Protocol):
 
 
 class Ending:
-    """A transaction whose outcome is committed, while partitions lack their markers."""
+    """A transaction whose commit or abort is durably decided, but whose markers are not all written yet."""
 
     __slots__ = ("coordinator_epoch", "ended", "is_cancelled", "remaining", "transaction", "transactional_id")
 
@@ -56,7 +58,7 @@ class Ending:
         self.coordinator_epoch = coordinator_epoch
         self.remaining = set(transaction.partitions)
         self.ended: Reply[None] = Reply()
-        """Resolved when the id can have another transaction, or another coordinator."""
+        """Resolved when the transaction is complete, or when this broker stops coordinating it."""
         self.is_cancelled = False
 
 
@@ -68,7 +70,7 @@ class _Part(NamedTuple):
 
 
 class _Leader:
-    """The markers for one broker."""
+    """The marker queue and connection for one broker."""
 
     def __init__(self, channel: MarkerChannel) -> None:
         self.channel = channel
@@ -78,7 +80,7 @@ class _Leader:
 
 
 class TransactionMarkers:
-    """The markers of all transactions that this broker coordinates."""
+    """Sends the markers of all transactions that this broker coordinates."""
 
     def __init__(
         self,
@@ -87,9 +89,9 @@ class TransactionMarkers:
         open_channel: Callable[[int], MarkerChannel],
         done: Callable[[Ending], None],
     ) -> None:
-        """`leader_of(topic, index)` returns a broker id, -1 without a leader, None if the partition does not exist.
+        """`leader_of(topic, index)` returns the leader's id, -1 if there is none, or None for an unknown partition.
 
-        `done` is called when all partitions of a transaction have their markers, possibly from within `begin`.
+        `done` is called when all of a transaction's markers are written, possibly from within `begin`.
         """
         self._clock, self._leader_of, self._open_channel, self._done = clock, leader_of, open_channel, done
         self._leaders: dict[int, _Leader] = {}
@@ -106,7 +108,7 @@ class TransactionMarkers:
             leader.channel.close()
 
     def _route(self, parts: Iterable[_Part]) -> None:
-        """Pass markers on to the present leaders."""
+        """Queue markers for their partitions' current leaders, and send them."""
         changed: dict[int, _Leader] = {}
         for ending, partitions in parts:
             if ending.is_cancelled:
@@ -115,7 +117,7 @@ class TransactionMarkers:
             for partition in partitions:
                 leader_id = self._leader_of(*partition)
                 if leader_id is None:
-                    ending.remaining.discard(partition)  # deleted
+                    ending.remaining.discard(partition)  # the topic was deleted
                 else:
                     by_leader.setdefault(leader_id, []).append(partition)
             for leader_id, led in by_leader.items():

@@ -15,12 +15,12 @@ from klamm.tuples import NamedTuple
 TRANSACTION_RECORD_TYPES: Final = record_types([(TransactionLogKey, TransactionLogValue)])
 
 EPOCH_BUMP_SINCE: Final = 2
-"""The first transaction.version in which the end of each transaction increases the epoch (KIP-890)."""
+"""The first transaction.version in which every commit or abort bumps the producer epoch (KIP-890)."""
 NO_PARTITIONS: Final[frozenset[TopicPartition]] = frozenset()
 
 
 class State(IntEnum):
-    """Kafka's codes. The last two are never in the log."""
+    """A transaction's state, with Kafka's numeric codes. DEAD and PREPARE_EPOCH_FENCE are never persisted."""
 
     EMPTY = 0
     ONGOING = 1
@@ -42,7 +42,7 @@ STATES: Final = {text: state for state, text in _TEXTS.items()}
 
 
 class ProducerEpoch(NamedTuple):
-    """A producer as it identifies itself in requests."""
+    """A producer id and epoch."""
 
     id: int
     epoch: int
@@ -67,11 +67,11 @@ class Transaction(NamedTuple):
     update_ms: int = -1
     previous_producer_id: int = -1
     next_producer_id: int = -1
-    """The id after this transaction, if its end uses up the epochs of the current one."""
+    """The producer id to use after this transaction, if ending it exhausts the current id's epochs."""
     last_producer_epoch: int = -1
-    """The epoch before the last increase. Not in the log: after a failover the coordinator does not know it."""
+    """The epoch before the last bump. It is not persisted, so it is lost on failover."""
     client_version: int = 0
-    """The transaction.version by whose rules the transaction began or ends."""
+    """The transaction.version whose rules applied when the transaction was begun or ended."""
 
     @property
     def is_ending(self) -> bool:
@@ -80,13 +80,13 @@ class Transaction(NamedTuple):
 
 
 class TransactionRecord(CoordinatorRecord):
-    """A record with what only the coordinator that writes it knows."""
+    """A record that also carries `last_producer_epoch`, which stays in memory and is not persisted."""
 
     last_producer_epoch = -1
 
 
 def record_of(transactional_id: str, transaction: Transaction, transaction_version: int) -> TransactionRecord:
-    """The record of a new state. `transaction_version` is the level of the cluster."""
+    """Build the record for a transaction's new state. `transaction_version` is the cluster's feature level."""
     value = TransactionLogValue(
         producer_id=transaction.producer_id,
         producer_epoch=transaction.producer_epoch,
@@ -114,7 +114,7 @@ def _by_topic(partitions: frozenset[TopicPartition]) -> list[TransactionLogValue
 
 
 def transaction_of(record: CoordinatorRecord) -> Transaction:
-    """The state in a record that is no tombstone."""
+    """Convert a record, which must not be a tombstone, to a `Transaction`."""
     value = record.value
     assert isinstance(value, TransactionLogValue)
     return Transaction(

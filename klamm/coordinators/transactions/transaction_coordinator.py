@@ -1,4 +1,4 @@
-"""The transaction coordinator of one broker: runs each request as a command on the shard of its transactional id.
+"""The transaction coordinator of one broker, which runs each request as a command on the transactional id's shard.
 
 A broker coordinates the transactional ids whose `__transaction_state` partition it leads.
 """
@@ -50,8 +50,9 @@ log = logging.getLogger(__name__)
 COMMIT_TIMEOUT_MS: Final = 30000.0
 IDS_PER_STEP: Final = 50
 MARKER_WAIT_MS: Final = 10.0
-"""How long the next transaction waits for the markers of the last one, before CONCURRENT_TRANSACTIONS. Markers usually
-take less, and clients retry after 20 ms or more."""
+"""How long a new transaction waits for the previous one's markers before failing with CONCURRENT_TRANSACTIONS. Markers
+usually take less, whereas a client retry takes 20 ms or more.
+"""
 
 Codes: TypeAlias = Mapping[TopicPartition, int]
 """An error code for each partition."""
@@ -61,16 +62,16 @@ class CoordinatorDependencies(NamedTuple):
     """What the coordinator needs from its broker."""
 
     partition_count: Callable[[], int]
-    """See `CoordinatorRuntime`."""
+    """Returns the partition count of `__transaction_state`. See `CoordinatorRuntime`."""
     image: Callable[[], MetadataImage]
     new_producer_id: Callable[[], int]
-    """Raises KafkaError while no id is available."""
+    """Allocates a producer id. Raises KafkaError while none is available."""
     open_channel: Callable[[int], MarkerChannel]
     """Opens a connection to a broker."""
 
 
 class TransactionCoordinator:
-    """All transactional ids that this broker coordinates."""
+    """Serves the requests for all transactional ids that this broker coordinates."""
 
     def __init__(self, settings: TransactionSettings, runtime: Runtime, ports: CoordinatorDependencies) -> None:
         self._settings, self._image = settings, ports.image
@@ -103,21 +104,24 @@ class TransactionCoordinator:
         self._timer: Timer | None = None
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """This broker leads a partition. Until it is loaded its ids are COORDINATOR_LOAD_IN_PROGRESS."""
+        """Start loading a partition that this broker now leads.
+
+        Until then, its ids get COORDINATOR_LOAD_IN_PROGRESS.
+        """
         self.runtime.on_leadership(index, partition)
         if self._timer is None:
             self._timer = self._kafka_clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
 
     def on_resigned(self, index: int) -> None:
-        """Another broker leads the partition: its ids are NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads. Its ids then get NOT_COORDINATOR."""
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The metadata has changed."""
+        """Pass a metadata change on to the shards."""
         self.runtime.on_image(delta, image)
 
     def close(self) -> None:
-        """The broker stops. Other coordinators continue what has not ended."""
+        """Unload all shards when the broker shuts down. The next coordinator completes unfinished transactions."""
         self.runtime.close()
         self._markers.close()
         self._lane.close()
@@ -125,7 +129,7 @@ class TransactionCoordinator:
             self._timer.cancel()
 
     def partition_for(self, transactional_id: str) -> int:
-        """The partition of `__transaction_state` that keeps the id."""
+        """Return the `__transaction_state` partition that stores the id."""
         return self.runtime.partition_for(transactional_id)
 
     # Producers
@@ -138,7 +142,7 @@ class TransactionCoordinator:
         has_two_phase_commit: bool = False,
         keeps_prepared: bool = False,
     ) -> InitializedProducer | Reply[InitializedProducer]:
-        """InitProducerId. `known`: what the producer had before."""
+        """Serve InitProducerId. `known` is the producer's previous id and epoch, if the request has them."""
         if not transactional_id:
             return InitializedProducer(errors.INVALID_REQUEST)
         if has_two_phase_commit and not self._settings.has_two_phase_commit:
@@ -158,7 +162,7 @@ class TransactionCoordinator:
     def add_partitions(
         self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition], client_version: int
     ) -> Codes | Reply[Codes]:
-        """AddPartitionsToTxn and AddOffsetsToTxn: add all partitions or none."""
+        """Serve AddPartitionsToTxn and AddOffsetsToTxn. Either all partitions are added or none."""
         if not transactional_id:
             return dict.fromkeys(partitions, errors.INVALID_REQUEST)
 
@@ -174,7 +178,7 @@ class TransactionCoordinator:
     def verify_partitions(
         self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition]
     ) -> Codes | Reply[Codes]:
-        """AddPartitionsToTxn with verify_only: whether the partitions are in the producer's open transaction."""
+        """Serve a verify-only AddPartitionsToTxn: check that the partitions are in the producer's open transaction."""
         if not transactional_id:
             return dict.fromkeys(partitions, errors.INVALID_REQUEST)
 
@@ -190,7 +194,7 @@ class TransactionCoordinator:
     def end(
         self, transactional_id: str, producer: ProducerEpoch, is_commit: bool, client_version: int
     ) -> InitializedProducer | Reply[InitializedProducer]:
-        """EndTxn. The result has the producer id and epoch for the next transaction."""
+        """Serve EndTxn. The result has the producer id and epoch for the next transaction."""
         if not transactional_id:
             return InitializedProducer(errors.INVALID_REQUEST)
         return self.runtime.execute(
@@ -202,7 +206,7 @@ class TransactionCoordinator:
     # Administration
 
     def describe(self, transactional_id: str) -> DescribedTransaction:
-        """DescribeTransactions for one id."""
+        """Serve DescribeTransactions for one id."""
         if not transactional_id:
             return described_error(transactional_id, errors.INVALID_REQUEST)
         return self.runtime.read(
@@ -212,7 +216,7 @@ class TransactionCoordinator:
         )
 
     def list_transactions(self, request: ListTransactionsRequest) -> Work[ListTransactionsResponse]:
-        """ListTransactions, for all partitions that this broker leads. Raises KafkaError for an invalid pattern."""
+        """Serve ListTransactions from all partitions that this broker leads. Raises KafkaError for an invalid regex."""
         with importing():
             from klamm.patterns.automaton import compile_pattern  # large, and seldom needed
 
@@ -239,7 +243,7 @@ class TransactionCoordinator:
         )
 
     def _when_ended(self, transactional_id: str, ask: Callable[[], R | Reply[R]]) -> R | Reply[R]:
-        """The result of `ask()`, called when the last transaction of an id has its markers, or after a moment."""
+        """Call `ask()` once the id's previous transaction is complete, or after `MARKER_WAIT_MS`. Return its result."""
         try:
             ending = self.runtime.shard(transactional_id).ending(transactional_id)
         except KafkaError:
@@ -262,7 +266,7 @@ class TransactionCoordinator:
         ending.ended.then(lambda _: waiting.resolve(None))
         return reply
 
-    # Work without a request
+    # Background work
 
     def _transaction_version(self) -> int:
         return self._image().features.get(TRANSACTION_VERSION, 0)
@@ -273,7 +277,7 @@ class TransactionCoordinator:
         return None if partition is None else partition.leader
 
     def _complete(self, ending: Ending) -> None:
-        """All partitions have their markers."""
+        """Record a transaction as complete once all its markers are written, retrying if the append fails."""
         if ending.is_cancelled or self.runtime.is_closed:
             return
         try:
@@ -285,7 +289,7 @@ class TransactionCoordinator:
             ending.ended.resolve(None)
 
     def check_timeouts_now(self) -> Reply[None]:
-        """Resolves when the abort of all transactions that have timed out has begun."""
+        """Abort timed-out transactions now. The reply resolves when all the aborts have started."""
         self._lane.do(self._abort_timed_out())
         return self._lane.drained()
 

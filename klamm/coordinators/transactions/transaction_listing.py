@@ -29,7 +29,7 @@ def described_error(transactional_id: str, code: int) -> DescribedTransaction:
 
 
 def described(transactional_id: str, transaction: Transaction | None) -> DescribedTransaction:
-    """The result for one id."""
+    """Build the DescribeTransactions entry for one id."""
     if transaction is None:
         return described_error(transactional_id, errors.TRANSACTIONAL_ID_NOT_FOUND)
     return DescribedTransaction(
@@ -50,7 +50,7 @@ def described(transactional_id: str, transaction: Transaction | None) -> Describ
 def transaction_filter(
     request: ListTransactionsRequest, age_ms: Callable[[int], int]
 ) -> tuple[Callable[[Transaction], bool], list[str]]:
-    """Whether a transaction passes the filters of the request but its pattern, and the states that do not exist."""
+    """Return a predicate for the request's filters other than the regex, and the unknown state names in them."""
     states = {STATES[name] for name in request.state_filters if name in STATES}
     unknown = list(dict.fromkeys(name for name in request.state_filters if name not in STATES))
     producer_ids, duration_ms = frozenset(request.producer_id_filters), request.duration_filter

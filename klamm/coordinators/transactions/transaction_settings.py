@@ -8,14 +8,14 @@ from klamm.tuples import NamedTuple
 
 
 class TypedSettings(Protocol):
-    """Settings by Kafka's names."""
+    """Typed access to broker settings by their Kafka names."""
 
     def int(self, name: str, /) -> int: ...
     def bool(self, name: str, /) -> bool: ...
 
 
 class TransactionSettings(NamedTuple):
-    """Defaults are Kafka's."""
+    """The transaction coordinator's broker settings, with Kafka's defaults."""
 
     max_timeout_ms: int = 900000
     expiration_ms: int = 604800000
@@ -27,7 +27,7 @@ class TransactionSettings(NamedTuple):
 
 
 def transaction_settings(config: TypedSettings) -> TransactionSettings:
-    """The settings of one broker."""
+    """Read the transaction coordinator's settings from a broker config."""
     return TransactionSettings(
         max_timeout_ms=config.int("transaction.max.timeout.ms"),
         expiration_ms=config.int("transactional.id.expiration.ms"),

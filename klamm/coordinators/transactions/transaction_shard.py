@@ -39,28 +39,28 @@ _EXPIRABLE: Final = (State.EMPTY, State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
 
 
 class ShardDependencies(NamedTuple):
-    """What the shards of one broker share."""
+    """The dependencies that all transaction shards of a broker share."""
 
     settings: TransactionSettings
     clock: KafkaClock
     new_producer_id: Callable[[], int]
-    """Raises KafkaError while no id is available."""
+    """Allocates a producer id. Raises KafkaError while none is available."""
     transaction_version: Callable[[], int]
-    """The level of the cluster."""
+    """Returns the cluster's transaction.version level."""
     markers: TransactionMarkers
     is_paused: Callable[[], bool] = lambda: False
     """Whether new transactions must wait."""
 
 
 class TransactionShard:
-    """A `Shard`. Its commands raise KafkaError if a request is refused."""
+    """The `Shard` implementation for transactions. Its commands raise KafkaError to reject a request."""
 
     def __init__(self, ports: ShardDependencies, partition: CoordinatorPartition) -> None:
         self._ports, self._partition = ports, partition
         self._uncommitted = Uncommitted(lambda: partition.high_watermark)
         self.transactions: dict[str, Transaction] = {}
         self._open: dict[str, None] = {}
-        """The ids with an ongoing transaction, in the order in which these have begun."""
+        """The ids with an ongoing transaction, oldest transaction first."""
         self._endings: dict[str, Ending] = {}
 
     # -- Shard
@@ -119,12 +119,12 @@ class TransactionShard:
     # -- readers
 
     def ending(self, transactional_id: str) -> Ending | None:
-        """The last transaction of an id, if it lacks markers."""
+        """Return the id's last transaction if its markers are still being written, otherwise None."""
         ending = self._endings.get(transactional_id)
         return None if ending is None or ending.ended.is_resolved else ending
 
     def committed(self, transactional_id: str) -> Transaction | None:
-        """The committed state of an id, for administrators."""
+        """Return the committed state of an id, for admin requests."""
         transaction: Transaction | None = self._uncommitted.before(transactional_id).get(
             None, self.transactions.get(transactional_id)
         )
@@ -134,11 +134,11 @@ class TransactionShard:
         return transaction
 
     def committed_ids(self) -> list[str]:
-        """All ids that may have a committed state."""
+        """Return all ids that may have committed state."""
         return list(dict.fromkeys((*self.transactions, *self._uncommitted.groups())))
 
     def timed_out(self) -> list[str]:
-        """The ids whose transactions are open for too long."""
+        """Return the ids whose open transaction has exceeded its timeout."""
         return [transactional_id for transactional_id in self._open if self.left_ms(transactional_id) < 0]
 
     @property
@@ -147,7 +147,10 @@ class TransactionShard:
         return list(self._open)
 
     def left_ms(self, transactional_id: str) -> float:
-        """The time until an open transaction times out. With two-phase commit never: another system decides."""
+        """Return the time until an open transaction times out.
+
+        With two-phase commit it is infinite, because an external coordinator decides the outcome.
+        """
         transaction = self.transactions[transactional_id]
         if transaction.timeout_ms == NO_TIMEOUT_MS:
             return math.inf
@@ -158,7 +161,9 @@ class TransactionShard:
     def init_producer(
         self, transactional_id: str, timeout_ms: int, known: ProducerEpoch | None
     ) -> Decision[ProducerEpoch | None, Entry]:
-        """The id and epoch for a producer. None: it must try again, as its open transaction is being aborted."""
+        """Return a producer's new id and epoch, or None if it must retry because its open transaction is
+        being aborted.
+        """
         ports, now_ms = self._ports, self._ports.clock.time_ms()
         old = self.transactions.get(transactional_id)
         if old is None:
@@ -175,7 +180,7 @@ class TransactionShard:
     def add_partitions(
         self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition], client_version: int
     ) -> Decision[int, Entry]:
-        """Add partitions to a transaction, and begin it with the first."""
+        """Add partitions to the producer's transaction, starting one if none is open."""
         now_ms = self._ports.clock.time_ms()
         old = self._get(transactional_id)
         new = transitions.add_partitions(old, producer, partitions, client_version, now_ms)
@@ -186,7 +191,7 @@ class TransactionShard:
     def missing_partitions(
         self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition]
     ) -> Decision[frozenset[TopicPartition], Entry]:
-        """Those of the partitions that are not in the producer's open transaction."""
+        """Return the `partitions` that are not part of the producer's open transaction."""
         transaction = self._get(transactional_id)
         transitions.check_open(transaction, producer)
         return Decision(partitions - transaction.partitions)
@@ -194,7 +199,7 @@ class TransactionShard:
     def end(
         self, transactional_id: str, producer: ProducerEpoch, is_commit: bool, client_version: int
     ) -> Decision[ProducerEpoch, Entry]:
-        """Commit or abort. Returns the id and epoch for the next transaction."""
+        """Commit or abort a transaction. Return the producer id and epoch for the next one."""
         old, ports = self._get(transactional_id), self._ports
         new = transitions.end(old, producer, is_commit, client_version, ports.clock.time_ms(), ports.new_producer_id)
         if new is None:
@@ -203,7 +208,7 @@ class TransactionShard:
         return self._end(transactional_id, new, ProducerEpoch(after.producer_id, after.producer_epoch))
 
     def abort_timed_out(self, transactional_id: str) -> Decision[None, Entry]:
-        """Abort a transaction of `timed_out`."""
+        """Abort a transaction that `timed_out` has listed, if it is still open and overdue."""
         old = self.transactions.get(transactional_id)
         if old is None or old.state is not State.ONGOING or self.left_ms(transactional_id) >= 0:
             return Decision(None)
@@ -219,12 +224,12 @@ class TransactionShard:
         return self._end(transactional_id, fenced, None)
 
     def replace(self, transactional_id: str, transaction: Transaction) -> Decision[None, Entry]:
-        """Give an id without an open transaction another state of that kind."""
+        """Overwrite the state of an id. Neither the old nor the new state may have an open transaction."""
         is_same = self.transactions.get(transactional_id) == transaction
         return Decision(None, () if is_same else [self._record(transactional_id, transaction)])
 
     def complete(self, ending: Ending) -> Decision[None, Entry]:
-        """All partitions have their markers."""
+        """Record a transaction as complete, now that all its markers are written."""
         transactional_id = ending.transactional_id
         if self._endings.get(transactional_id) is not ending:
             return Decision(None)
@@ -236,7 +241,7 @@ class TransactionShard:
 
         return Decision(None, [self._record(transactional_id, new)], settled=committed)
 
-    # -- parts of commands
+    # -- helpers
 
     def _get(self, transactional_id: str) -> Transaction:
         transaction = self.transactions.get(transactional_id)

@@ -1,7 +1,7 @@
-"""The rules of transactions: pure functions from one state to the next.
+"""The transaction state machine, as pure functions from one state to the next.
 
-They return the new state, or None if the request has already been carried out, and raise KafkaError if it is refused.
-`new_id` returns an unused producer id.
+Each returns the new state, or None if the request is a retry that has already taken effect, and raises KafkaError to
+reject the request. The `new_id` argument allocates a producer id.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 
 _EPOCH_MAX: Final = 32767
-"""Never that of a client, so that each can be fenced."""
+"""This epoch is never given to a client, so that every producer can still be fenced."""
 _COMPLETE: Final = (State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
 
 
@@ -32,10 +32,10 @@ def _is_exhausted(epoch: int) -> bool:
 def begin_producer(
     old: Transaction, timeout_ms: int, known: ProducerEpoch | None, now_ms: int, new_id: Callable[[], int]
 ) -> Transaction:
-    """InitProducerId without an open transaction: a higher epoch fences earlier producers.
+    """Apply InitProducerId to an id without an open transaction. Bumping the epoch fences earlier producers.
 
-    `known` is what the producer had before, if it continues after an error (KIP-360). If it repeats a request whose
-    response was lost, it gets the epoch of that response.
+    `known` is the producer's previous id and epoch if it is recovering from an error (KIP-360). A retry after a lost
+    response gets the same epoch again.
     """
     new = old._replace(
         timeout_ms=timeout_ms,
@@ -70,7 +70,7 @@ def check_known(old: Transaction, known: ProducerEpoch | None) -> None:
 
 
 def fence(old: Transaction, version: int, now_ms: int, new_id: Callable[[], int]) -> Transaction:
-    """Abort an open transaction whose producer is replaced or too slow. `version`: the cluster's level."""
+    """Abort an open transaction whose producer was replaced or timed out. `version` is the transaction.version."""
     if version >= EPOCH_BUMP_SINCE:
         return _prepare(old, State.PREPARE_ABORT, version, now_ms, new_id)
     epoch = min(old.producer_epoch + 1, _EPOCH_MAX)
@@ -81,7 +81,7 @@ def fence(old: Transaction, version: int, now_ms: int, new_id: Callable[[], int]
 def add_partitions(
     old: Transaction, producer: ProducerEpoch, partitions: frozenset[TopicPartition], client_version: int, now_ms: int
 ) -> Transaction | None:
-    """AddPartitionsToTxn and AddOffsetsToTxn: the first partition begins the transaction."""
+    """Apply AddPartitionsToTxn or AddOffsetsToTxn. Adding the first partition starts the transaction."""
     if old.is_ending:
         raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
     _check_producer(old, producer)
@@ -120,7 +120,7 @@ def end(
     now_ms: int,
     new_id: Callable[[], int],
 ) -> Transaction | None:
-    """EndTxn: decide the outcome."""
+    """Apply EndTxn, which moves the transaction to PrepareCommit or PrepareAbort."""
     if client_version >= EPOCH_BUMP_SINCE:
         return _end_with_bump(old, producer, is_commit, client_version, now_ms, new_id)
     _check_producer(old, producer)
@@ -168,7 +168,7 @@ def _check_repeated(old: Transaction, is_commit: bool) -> None:
 
 
 def _is_repeated_end(old: Transaction, producer: ProducerEpoch) -> bool:
-    """Whether the producer has the epoch before the last end: the response with the new one was lost."""
+    """Return whether this EndTxn is a retry, in which the producer still uses its epoch from before the last bump."""
     if producer.id == old.producer_id:
         return producer.epoch + 1 == old.producer_epoch
     return producer.id == old.previous_producer_id and producer.epoch == _EPOCH_MAX - 1 and old.producer_epoch == 0
@@ -192,7 +192,7 @@ def _prepare(old: Transaction, state: State, version: int, now_ms: int, new_id: 
 
 
 def complete(old: Transaction, now_ms: int) -> Transaction:
-    """All partitions have their markers."""
+    """Move a transaction to CompleteCommit or CompleteAbort once all its markers are written."""
     new = old._replace(
         state=State.COMPLETE_COMMIT if old.state is State.PREPARE_COMMIT else State.COMPLETE_ABORT,
         partitions=NO_PARTITIONS,

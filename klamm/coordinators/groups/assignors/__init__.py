@@ -1,5 +1,5 @@
-"""Kafka's server-side assignors are pure functions from members and topics to partitions.
+"""Kafka's server-side assignors: pure functions that compute each member's partitions.
 
-Begin with `group_spec.py`. They return what Kafka's return, so they also follow the order of Java's maps
-(`java_order.py`).
+Begin with `group_spec.py`. The results are identical to Kafka's, which requires imitating the iteration order of Java's
+maps (`java_order.py`).
 """

@@ -1,4 +1,4 @@
-"""What an assignor gets, and what it returns."""
+"""The input and output types of assignors."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Assignment: TypeAlias = Mapping[bytes, Set[int]]
 
 
 class MemberSpec(NamedTuple):
-    """A member with the topics that it is subscribed to, and its last target assignment."""
+    """A member's subscribed topics and previous target assignment."""
 
     topic_ids: Set[bytes]
     assignment: Assignment
@@ -20,7 +20,7 @@ class MemberSpec(NamedTuple):
 
 
 class GroupSpec(NamedTuple):
-    """`members` are in Kafka's order: see `java_order.member_order`."""
+    """The input of an assignor. `members` must be in Kafka's iteration order (`java_order.member_order`)."""
 
     members: Mapping[str, MemberSpec]
     partition_counts: Mapping[bytes, int]
@@ -30,4 +30,4 @@ class GroupSpec(NamedTuple):
 
 
 Assignor: TypeAlias = Callable[[GroupSpec], dict[str, Assignment]]
-"""Returns the new assignment of every member. Members without partitions may be left out."""
+"""A function that returns each member's new assignment. It may omit members without partitions."""

@@ -20,12 +20,13 @@ _MASK: Final = 0xFFFFFFFF
 
 
 def member_order(member_ids: Collection[str], added: Iterable[str] = ()) -> list[str]:
-    """Members in the order of Kafka's assignors. `member_ids` are in the group, in the order in which they joined.
+    """Return the member ids in the order in which Kafka's assignors iterate over them.
 
-    `added` are new ones, which are not in the group's own table yet.
+    `member_ids` are the current members in join order. `added` are new members that are not in the group's hash table
+    yet.
     """
     hashes = {member_id: string_hash(member_id) for member_id in (*member_ids, *added)}
-    # The group's table selects a slot by the upper bits of a product.
+    # Kafka's member table uses Fibonacci hashing: the slot is the upper bits of the hash times a constant.
     bits = 1
     while len(member_ids) * _LOAD_FACTOR > 1 << bits:
         bits += 1
@@ -35,50 +36,50 @@ def member_order(member_ids: Collection[str], added: Iterable[str] = ()) -> list
 
 
 def process_order(process_ids: Collection[str], member_count: int) -> list[str]:
-    """Processes in the order of a `HashMap` for `member_count` keys that was filled by `computeIfAbsent`."""
+    """Order process ids like a `HashMap` sized for `member_count` keys and filled by `computeIfAbsent`."""
     return _computed_order(process_ids, string_hash, 1 << (member_count - 1).bit_length())
 
 
 def name_order(names: Collection[str]) -> list[str]:
-    """Names of topics in the order of a `HashSet` that was copied from a sorted list."""
+    """Order topic names like a `HashSet` copied from a sorted list."""
     mask = _copied_capacity(len(names)) - 1
     return sorted(sorted(names), key=lambda name: _spread(string_hash(name)) & mask)
 
 
 def topic_order(topic_ids: Collection[bytes]) -> list[bytes]:
-    """Topic ids in the order of a `HashMap` that was filled one by one."""
+    """Order topic ids like a `HashMap` filled one key at a time."""
     return _by_bucket(topic_ids, _grown_capacity(len(topic_ids)))
 
 
 def copied_topic_order(topic_ids: Collection[bytes]) -> list[bytes]:
-    """Topic ids in the order of a `HashSet` that was copied from a collection."""
+    """Order topic ids like a `HashSet` copied from a collection."""
     return _by_bucket(topic_ids, _copied_capacity(len(topic_ids)))
 
 
 def partition_order(partitions: Collection[int]) -> list[int]:
-    """Partitions in the order of a `HashSet` that was copied from a list."""
+    """Order partitions like a `HashSet` copied from a list."""
     mask = _copied_capacity(len(partitions)) - 1
     return sorted(sorted(partitions), key=lambda partition: _spread(partition) & mask)
 
 
 def partition_hash(topic_id: bytes, partition: int) -> int:
-    """The hash code of a partition with its topic id."""
+    """Return the Java hash code of a topic id and partition."""
     return 31 * _uuid_hash(topic_id) + partition & _MASK
 
 
 def filled_order(keys: Collection[K], hash_of: Callable[[K], int]) -> list[K]:
-    """Keys in the order of a `HashSet` that was filled one by one."""
+    """Order keys like a `HashSet` filled one key at a time."""
     mask = _grown_capacity(len(keys)) - 1
     return sorted(keys, key=lambda key: _spread(hash_of(key)) & mask)
 
 
 def computed_order(keys: Collection[K], hash_of: Callable[[K], int], expected: int) -> list[K]:
-    """Keys in the order of a `HashMap` for `expected` keys that was filled by `computeIfAbsent`."""
+    """Order keys like a `HashMap` sized for `expected` keys and filled by `computeIfAbsent`."""
     return _computed_order(keys, hash_of, 1 << int((expected + 1) / _LOAD_FACTOR).bit_length())
 
 
 def _computed_order(keys: Collection[K], hash_of: Callable[[K], int], capacity: int) -> list[K]:
-    """`computeIfAbsent` puts a new key before the others in its slot, and lets the table grow one key later."""
+    """Imitate `computeIfAbsent`, which prepends a new key to its bucket and resizes one key later than `put`."""
     mask = _grown_capacity(len(keys) - 1, capacity) - 1
     newest_first = list(keys)
     newest_first.reverse()
@@ -92,12 +93,12 @@ def _by_bucket(topic_ids: Collection[bytes], capacity: int) -> list[bytes]:
 
 @lru_cache(maxsize=16384)
 def string_hash(text: str) -> int:
-    """`String.hashCode`, unsigned. Large groups need it for every member in each assignment."""
+    """Return Java's `String.hashCode`, unsigned. Cached, because each assignment hashes every member id."""
     return java_hash(text) & _MASK
 
 
 def _uuid_hash(value: bytes) -> int:
-    """`Uuid.hashCode`, unsigned."""
+    """Return Kafka's `Uuid.hashCode`, unsigned."""
     number = int.from_bytes(value[:8], "big") ^ int.from_bytes(value[8:], "big")
     return (number >> 32 ^ number) & _MASK
 

@@ -1,7 +1,7 @@
 """A priority queue that returns equal elements in the order of Java's `PriorityQueue`.
 
-Kafka's assignors take the least loaded member from one. `heapq` moves the last element another way, so that of several
-with the same load another would be next.
+Kafka's assignors use such a queue to pick the least loaded member. `heapq` sifts differently, so it would pick another
+member when loads are equal.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class JavaQueue(Generic[T]):
         heap[index] = entry
 
     def take(self) -> T:
-        """Remove the element with the lowest priority."""
+        """Remove and return the element with the lowest priority."""
         heap = self._heap
         lowest, last = heap[0], heap.pop()
         if heap:

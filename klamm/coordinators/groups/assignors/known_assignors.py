@@ -1,4 +1,4 @@
-"""The assignors by the names that members and group.consumer.assignors use."""
+"""Maps the assignor names used in heartbeats and in group.consumer.assignors to their functions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The assignor "range": each member gets a range of every topic, the same one in topics with equal partitions."""
+"""The "range" assignor: each member gets a contiguous partition range of every subscribed topic.
+
+Topics with equal partition counts and subscribers are co-partitioned: a member gets the same range of each.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +9,9 @@ from klamm.coordinators.groups.assignors.group_spec import Assignment, GroupSpec
 
 
 def assign_ranges(group: GroupSpec) -> dict[str, Assignment]:
-    """Static members come first, by instance id, then the others by member id.
+    """Assign ranges to static members first, sorted by instance id, then to the others, sorted by member id.
 
-    Static members keep their ranges when they come back with another member id.
+    This order lets static members keep their ranges when they rejoin with a new member id.
     """
     members = sorted(group.members.items(), key=lambda item: _rank(item[0], item[1].instance_id))
     subscribers: dict[bytes, list[str]] = {}

@@ -1,7 +1,7 @@
-"""The assignor "simple" of share groups: partitions have several members if there are fewer partitions than members.
+"""The "simple" assignor of share groups. If there are more members than partitions, members share partitions.
 
-All members get about as many partitions, and keep those that they have if that is balanced. Partitions and members are
-considered in the order of Kafka's hash tables, so that both assign the same.
+All members get about the same number of partitions, and keep their current ones as far as balance allows. Partitions
+and members are visited in the order of Kafka's hash tables, so that the result matches Kafka's.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ Key: TypeAlias = tuple[bytes, int]
 def assign_shares(
     members: Mapping[str, MemberSpec], partitions: Mapping[bytes, Sequence[int]], is_homogeneous: bool
 ) -> dict[str, Assignment]:
-    """The new assignment of every member. `partitions` has those that can be assigned, by topic.
+    """Return each member's new assignment. `partitions` holds the assignable partitions by topic id.
 
-    `members` are in Kafka's order, as in a `GroupSpec`. As in Kafka a topic may be left without partitions.
+    `members` must be in Kafka's order, as in a `GroupSpec`. As in Kafka, an assignment may contain a topic with no
+    partitions.
     """
     specs = list(members.values())
     topics = list(dict.fromkeys(topic_id for member in specs for topic_id in member.topic_ids))
@@ -42,7 +43,7 @@ def assign_shares(
         keys = [(topic_id, index) for topic_id in topics for index in partitions.get(topic_id, ())]
         _Sharing(keys, range(len(specs)), lambda key: partition_hash(*key)).balance(owned, topics)
     else:
-        # Each topic by itself. One that nobody reads any more is left as it is.
+        # Balance each topic separately. A topic that has lost all subscribers is left unchanged.
         for topic_id in topics:
             readers = [number for number, member in enumerate(specs) if topic_id in member.topic_ids]
             keys = [(topic_id, index) for index in partitions.get(topic_id, ())]
@@ -51,19 +52,19 @@ def assign_shares(
 
 
 class _Sharing:
-    """Some partitions, and the members that can have them, as numbers."""
+    """Balances a set of partitions over their subscribers, which are identified by index."""
 
     def __init__(self, keys: Sequence[Key], readers: Sequence[int], hash_of: Callable[[Key], int]) -> None:
         self._keys, self._readers, self._hash_of = keys, readers, hash_of
         self._sharers_max = -(-len(readers) // len(keys)) if keys else 0
-        """How many members a partition has."""
+        """The maximum number of members per partition."""
         quota = self._sharers_max * len(keys) / len(readers)
         self._quotas = {number: ceil(quota * (place + 1)) - ceil(quota * place) for place, number in enumerate(readers)}
         self._sharers: dict[Key, dict[int, None]] = {}
         self._held: dict[int, dict[Key, None]] = {}
 
     def balance(self, owned: Sequence[dict[bytes, set[int]]], topics: Sequence[bytes]) -> None:
-        """Change what the members own of `topics`."""
+        """Rebalance the partitions of `topics` by updating `owned` in place."""
         self._held = {number: {} for number in self._readers}
         for number, own in enumerate(owned):
             topic_ids = [topic_id for topic_id in own if topic_id in topics]
@@ -78,7 +79,7 @@ class _Sharing:
         self._assign(owned)
 
     def _revoke(self, owned: Sequence[dict[bytes, set[int]]]) -> None:
-        """Take partitions from members with too many, then from partitions with too many members."""
+        """Revoke partitions from overloaded members, then unassign members from overshared partitions."""
         for number, held in self._held.items():
             excess = len(held) - self._quotas.get(number, 0)
             if excess > 0:
@@ -96,7 +97,7 @@ class _Sharing:
         owned[number][key[0]].discard(key[1])
 
     def _assign(self, owned: Sequence[dict[bytes, set[int]]]) -> None:
-        """Give partitions with too few members to members with too few partitions, in turns."""
+        """Assign partitions that have too few members, round-robin, to members below their quota."""
         waiting = [number for number in self._readers if len(self._held[number]) < self._quotas[number]]
         turn, has_given = 0, False
         for key in computed_order(self._sharers, self._hash_of, len(self._keys)):
@@ -104,7 +105,7 @@ class _Sharing:
             while missing > 0 and waiting:
                 if turn == len(waiting):
                     if not has_given:
-                        break  # all that wait have this partition already
+                        break  # every waiting member already has this partition
                     turn, has_given = 0, False
                 number = waiting[turn]
                 turn += 1

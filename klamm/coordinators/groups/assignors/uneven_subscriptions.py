@@ -1,7 +1,7 @@
-"""The assignor "uniform" for members that are subscribed to different topics.
+"""The "uniform" assignor for groups whose members subscribe to different topics.
 
-Members keep their partitions; the others go to the least loaded subscribers of their topic. Then partitions move from
-the most to the least loaded subscribers, topic by topic, until this improves nothing.
+Members keep their current partitions, and unassigned partitions go to the topic's least loaded subscribers. Then
+partitions move from the most to the least loaded subscribers, topic by topic, until the balance stops improving.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 from klamm.coordinators.groups.assignors.group_spec import Assignment, GroupSpec
 
 ROUNDS_MAX: Final = 16
-"""Subscriptions that overlap in part may need many rounds. Kafka stops here, too."""
+"""Kafka's limit on balancing rounds. Partly overlapping subscriptions could otherwise need many."""
 _NOBODY: Final = -1
 
 
@@ -27,7 +27,10 @@ def assign_unevenly(group: GroupSpec) -> dict[str, Assignment]:
 
 
 class _Builder:
-    """Members are numbered in the order of the group. `owners` has the member of each partition by topic."""
+    """An assignment under construction. Members are identified by their index in the group.
+
+    `_owners` maps each topic id to a list with the owner of each partition.
+    """
 
     def __init__(self, group: GroupSpec) -> None:
         self._group = group
@@ -45,7 +48,7 @@ class _Builder:
                         self._owners[topic_id][partition] = number
 
     def _sorted(self, topic_ids: Iterable[bytes]) -> list[bytes]:
-        """Most partitions per subscriber first, then fewest subscribers."""
+        """Sort topics by most partitions per subscriber, then by fewest subscribers."""
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:
             count = len(self.subscribers[topic_id])
@@ -72,12 +75,12 @@ class _Builder:
         for _ in range(ROUNDS_MAX):
             for topic_id in topic_ids:
                 if topic_id == last_changed:
-                    return  # all topics since then were balanced
+                    return  # a full round has moved nothing
                 if self._balance_topic(topic_id) or last_changed is None:
                     last_changed = topic_id
 
     def _balance_topic(self, topic_id: bytes) -> bool:
-        """Move partitions from the most to the least loaded subscribers; whether any has moved."""
+        """Move partitions from the most to the least loaded subscribers. Return whether any moved."""
         owned: dict[int, list[int]] = {}
         for partition, owner in enumerate(self._owners[topic_id]):
             owned.setdefault(owner, []).append(partition)
@@ -98,7 +101,7 @@ class _Builder:
         return has_moved
 
     def _least_loaded_first(self, topic_id: bytes) -> list[tuple[int, int, int]]:
-        """A heap of the topic's subscribers: load, rank among equal loads, number of the member."""
+        """Return the topic's subscribers as a heap of (load, tie-breaking rank, member index)."""
         loads = sorted((self._loads[number], number) for number in self.subscribers[topic_id])
         return [(load, rank, number) for rank, (load, number) in enumerate(loads)]
 

@@ -11,14 +11,14 @@ from klamm.coordinators.groups.assignors.uneven_subscriptions import assign_unev
 
 
 def assign_uniformly(group: GroupSpec) -> dict[str, Assignment]:
-    """Balance comes before stickiness."""
+    """Compute a balanced assignment. Balance takes priority over stickiness."""
     if not group.members:
         return {}
     return _assign_evenly(group) if group.is_homogeneous else assign_unevenly(group)
 
 
 def _assign_evenly(group: GroupSpec) -> dict[str, Assignment]:
-    """All members are subscribed to the same topics."""
+    """Compute the assignment for a group whose members all subscribe to the same topics."""
     topic_ids = next(iter(group.members.values())).topic_ids
     if not topic_ids:
         return {}
@@ -61,9 +61,12 @@ def _assign_evenly(group: GroupSpec) -> dict[str, Assignment]:
 def _kept(
     assignment: Assignment, topic_ids: Set[bytes], quota: int, unassigned: list[tuple[bytes, int]]
 ) -> tuple[int, Assignment]:
-    """What a member keeps of its assignment, and how many partitions it lacks. The others go to `unassigned`."""
+    """Trim a member's assignment to `quota`, and append the excess partitions to `unassigned`.
+
+    Return the unfilled quota and the partitions that the member keeps.
+    """
     if len(assignment) == 1:
-        # The usual case, in large groups for almost all members.
+        # Fast path, which almost all members of a large group take.
         ((topic_id, partitions),) = assignment.items()
         if len(partitions) <= quota and topic_id in topic_ids:
             return quota - len(partitions), assignment
@@ -85,7 +88,10 @@ def _kept(
 
 
 def _with(kept: Assignment, added: Mapping[bytes, set[int]]) -> Assignment:
-    """Java puts new topics in front of those in the same bucket, which decides what the member gives up next."""
+    """Merge `added` into `kept`, with new topics first.
+
+    Java prepends new keys to their bucket, and that order decides which partitions the member loses next.
+    """
     if not kept and len(added) == 1:
         return added
     new = {topic_id: partitions for topic_id, partitions in reversed(list(added.items())) if topic_id not in kept}

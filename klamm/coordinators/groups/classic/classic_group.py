@@ -1,7 +1,7 @@
-"""A group of the classic protocol: its state, members and pending requests.
+"""A group that uses the classic protocol: its state, members and pending requests.
 
-Generation, protocol, leader and assignments are in the log. Pending joins and sessions are known to the leading broker
-alone and are lost with a restart, as in Kafka.
+The generation, protocol, leader and assignments are persisted in the log. Pending joins and sessions exist only in the
+coordinator's memory and are lost on restart, as in Kafka.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ CONSUMER: Final = "consumer"
 
 _REBALANCE_TIMEOUT: Final[Callable[[ClassicMember], int]] = attrgetter("rebalance_timeout_ms")
 _NO_STATIC_MEMBERS: Final[dict[str, str]] = {}
-"""Of all groups without static members, which are most. It stays empty."""
+"""An empty dict that all groups without static members share, to save memory. Never modified."""
 
 
 class Sessions(Protocol):
-    """The sessions of all groups."""
+    """The interface through which a group restarts its members' session timers."""
 
     def keep_alive(self, changes: Changes, group: ClassicGroup, member: ClassicMember) -> None:
         """Restart the session of a member."""
 
 
 class GroupState(Enum):
-    """Values are the names that clients see."""
+    """The state of a classic group. The values are the names that clients see."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -55,7 +55,7 @@ EMPTY, PREPARING_REBALANCE, COMPLETING_REBALANCE, STABLE = GroupState
 
 
 class ClassicGroup(Group):
-    """One group. Commands change it, and `restore` applies a record."""
+    """A classic group. Commands modify it directly, and `restore` applies a record from the log."""
 
     type_name = "classic"
 
@@ -87,17 +87,17 @@ class ClassicGroup(Group):
         self.protocol_name: str | None = None
         self.leader_id: str | None = None
         self.members: dict[str, ClassicMember] = {}
-        """Only this class may change it, together with `_rebalance`."""
+        """Only this class may modify the dict, because `_rebalance` must stay in sync with it."""
         self._rebalance: RebalanceMembers | None = None
-        """None: nothing is due from any member. It is made from the members when it is needed."""
+        """Rebalance bookkeeping, built on demand. None while no JoinGroup or SyncGroup is outstanding."""
         self.static_members = _NO_STATIC_MEMBERS
         """Instance id -> member id (KIP-345)."""
         self.new_member_added = False
-        """A member joined during the initial delay, so that this starts again."""
+        """Whether a member joined during the initial rebalance delay, which extends the delay."""
         self.is_storing = False
-        """The assignment of this generation is appended, but not committed yet."""
+        """Whether this generation's assignment is appended but not yet committed."""
         self._subscriptions: tuple[bytes, ...] | frozenset[str] | None = None
-        """`subscribed_topics`; until they are needed, the metadata of the members of this generation."""
+        """The cache for `subscribed_topics`. Until first use, it holds the members' undecoded metadata."""
 
     def transition(self, state: GroupState, now_ms: int) -> None:
         self.previous_state, self.state = self.state, state
@@ -135,7 +135,7 @@ class ClassicGroup(Group):
         self.previous_state, self.state = self.state, STABLE if self.members else EMPTY
         self._note_subscriptions()
 
-    # Who takes part in a rebalance
+    # Rebalance bookkeeping
 
     @property
     def rebalance(self) -> RebalanceMembers:
@@ -144,18 +144,19 @@ class ClassicGroup(Group):
         return self._rebalance
 
     def _recount(self) -> None:
-        """A record has replaced the members. The requests that are due stay so."""
+        """Rebuild the bookkeeping after a record has replaced the members, keeping pending joins and syncs."""
         before = self._rebalance
         if before is not None:
             self._rebalance = None
             self.rebalance.pending_join, self.rebalance.pending_sync = before.pending_join, before.pending_sync
 
     def _rest(self) -> None:
+        """Drop the rebalance bookkeeping if the rebalance is over, to save memory."""
         if self._rebalance is not None and self._rebalance.is_over:
             self._rebalance = None
 
     def synced(self, member_id: str) -> bool:
-        """A member has sent SyncGroup. Whether all have."""
+        """Record a member's SyncGroup. Return whether all members have now synced."""
         if self._rebalance is None:
             return True
         pending = self._rebalance.pending_sync
@@ -167,7 +168,7 @@ class ClassicGroup(Group):
     # Members
 
     def add(self, member: ClassicMember) -> None:
-        """Add a member. The first one determines the protocol type, and is the leader if there is none."""
+        """Add a member. The first member sets the protocol type. The member becomes leader if there is none."""
         if not self.members:
             self.protocol_type = member.protocol_type
         if self.leader_id is None:
@@ -185,7 +186,7 @@ class ClassicGroup(Group):
             self.static_members[member.group_instance_id] = member.member_id
 
     def remove(self, member_id: str) -> None:
-        """Remove a member, or a member id that is not used yet. The oldest remaining member leads next."""
+        """Remove a member or a pending member id. If it was the leader, the oldest remaining member takes over."""
         rebalance, member = self.rebalance, self.members.pop(member_id, None)
         if member is not None:
             rebalance.remove(member)
@@ -214,7 +215,7 @@ class ClassicGroup(Group):
             old.assignment,
         )
         rebalance = self.rebalance
-        # At the same position: members are in the order in which they joined.
+        # Keep the position in the dict, which is ordered by join time.
         self.members = {new.member_id if k == old_id else k: new if k == old_id else m for k, m in self.members.items()}
         rebalance.remove(old)
         rebalance.add(new)
@@ -225,7 +226,7 @@ class ClassicGroup(Group):
         return new
 
     def restore_static(self, old: ClassicMember) -> None:
-        """Undo `replace_static`, as the new member id could not be stored."""
+        """Undo `replace_static` after the new member id could not be persisted."""
         assert old.group_instance_id is not None
         self.rebalance.remove(self.replace_static(old.group_instance_id, old.member_id))
         self.members[old.member_id] = old
@@ -242,14 +243,14 @@ class ClassicGroup(Group):
         rebalance.add(member)
 
     def await_join(self, member: ClassicMember) -> Reply[JoinGroupResponse]:
-        """The reply to the JoinGroup of a member."""
+        """Mark the member as joined, and return the pending reply to its JoinGroup."""
         if member.join_reply is None:
             self.rebalance.joining += 1
             member.join_reply = Reply()
         return member.join_reply
 
     def respond_to_join(self, member: ClassicMember, response: JoinGroupResponse | None) -> None:
-        """Complete the pending JoinGroup of `member`, if there is one. None: the caller resolves the reply."""
+        """Complete the member's pending JoinGroup, if any. If `response` is None, the caller resolves the reply."""
         reply = member.join_reply
         if reply is not None:
             self.rebalance.joining -= 1
@@ -258,7 +259,7 @@ class ClassicGroup(Group):
                 reply.resolve(response)
 
     def check_member(self, member_id: str, instance_id: str | None) -> int:
-        """The error code if there is no such member."""
+        """Return UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID if the ids do not match a member, otherwise NONE."""
         if instance_id is not None:
             known = self.static_members.get(instance_id)
             if known is None:
@@ -278,7 +279,7 @@ class ClassicGroup(Group):
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """The longest of all members."""
+        """The longest rebalance timeout of any member."""
         return max(map(_REBALANCE_TIMEOUT, self.members.values()), default=0)
 
     @property
@@ -286,7 +287,7 @@ class ClassicGroup(Group):
         return self.state in (EMPTY, COMPLETING_REBALANCE, STABLE)
 
     def elect_joined_leader(self) -> bool:
-        """Elect another leader if the present one has not joined. False if no member has."""
+        """Elect a new leader if the current one has not rejoined. Return False if no member has rejoined."""
         if self.leader_id is None:
             return False
         if self.members[self.leader_id].join_reply is None:
@@ -299,15 +300,15 @@ class ClassicGroup(Group):
     # Protocols
 
     def supports(self, protocol_type: str, protocols: Protocols) -> bool:
-        """Whether a member with `protocols` can join: all members must have one in common."""
+        """Return whether a member with `protocols` can join. At least one must be supported by all members."""
         if self.state is EMPTY:
             return bool(protocol_type) and bool(protocols)
         return protocol_type == self.protocol_type and any(map(self.rebalance.is_common, protocols))
 
     def select_protocol(self) -> str:
-        """The common protocol with the most votes. Each member votes for the first in its order of preference.
+        """Return the common protocol with the most votes. Each member votes for its most preferred candidate.
 
-        Of several with the same votes the first in the order of a Java `HashMap` is selected, as in Kafka.
+        As in Kafka, ties are broken by the iteration order of a Java `HashMap`.
         """
         members = self.members.values()
         first = next(iter(members))
@@ -323,7 +324,7 @@ class ClassicGroup(Group):
         return min(votes, key=lambda name: (-votes[name], java_bucket(name)))
 
     def next_generation(self, now_ms: int) -> None:
-        """End the join phase: select the protocol, or be empty."""
+        """End the join phase: bump the generation and select a protocol, or become Empty if no member is left."""
         self.generation_id += 1
         self.protocol_name = self.select_protocol() if self.members else None
         self._note_subscriptions()
@@ -339,12 +340,12 @@ class ClassicGroup(Group):
 
     @property
     def subscribed_topics(self) -> frozenset[str] | None:
-        """The topics of all members of a consumer group; None if they are unknown."""
+        """The topics that the members subscribe to, or None if their metadata cannot be decoded as a consumer's."""
         if isinstance(self._subscriptions, tuple):
             self._subscriptions = _topics_in(set(self._subscriptions))
         return self._subscriptions
 
-    # The interface of all groups
+    # The `Group` interface
 
     @property
     def is_empty(self) -> bool:
@@ -356,7 +357,7 @@ class ClassicGroup(Group):
 
     @property
     def _committed_state(self) -> GroupState:
-        """A group is stable once its assignment is committed."""
+        """The state shown to clients. A group is only reported as Stable once its assignment is committed."""
         return COMPLETING_REBALANCE if self.is_storing and self.state is STABLE else self.state
 
     @property
@@ -387,7 +388,7 @@ class ClassicGroup(Group):
         )
 
     def is_subscribed(self, topic: str) -> bool:
-        """If the subscriptions are unknown, a consumer group counts as subscribed to all topics."""
+        """Return whether a member subscribes to `topic`. Consumers with unknown subscriptions match all topics."""
         if self.subscribed_topics is None:
             return self.protocol_type == CONSUMER
         return topic in self.subscribed_topics
@@ -414,7 +415,7 @@ class ClassicGroup(Group):
             self._sessions.keep_alive(changes, self, member)
 
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """All clients may read the offsets."""
+        """Accept every OffsetFetch, as classic groups do not check the member."""
 
     def validate_offset_delete(self) -> None:
         if self.state is not EMPTY and self.protocol_type != CONSUMER:
@@ -433,8 +434,10 @@ class ClassicGroup(Group):
             member.respond_to_sync(code)
 
     def expiry_start_ms(self, commit_ms: int) -> int | None:
-        """Offsets of an empty group age from the time it became empty. Those that a consumer group no longer reads, and
-        those of a group that never had members, age from their commit.
+        """Return when an offset's retention period starts, or None if the offset cannot expire now.
+
+        In an empty group, it starts when the group became empty. It starts at the commit if the group never had
+        members, or if the group is a stable consumer group (whose unsubscribed topics may expire).
         """
         if self.protocol_type is None:
             return commit_ms
@@ -457,11 +460,11 @@ def _topics_in(subscriptions: Iterable[bytes]) -> frozenset[str] | None:
 
 
 def classic_group(groups: Groups, group_id: str) -> ClassicGroup | None:
-    """The group, if it exists and is of the classic type."""
+    """Return the group with this id if it is a classic group, otherwise None."""
     group = groups.get(group_id)
     return group if isinstance(group, ClassicGroup) else None
 
 
 def join_error(code: int, member_id: str) -> JoinGroupResponse:
-    """The response to a failed JoinGroup. In versions before 7 the handler replaces the null protocol name."""
+    """Build a JoinGroup error response. Before version 7, the handler replaces the null protocol name."""
     return JoinGroupResponse(error_code=code, protocol_name=None, leader="", member_id=member_id, members=[])

@@ -1,6 +1,6 @@
 """JoinGroup: admits members to classic groups, assigns member ids, and starts rebalances.
 
-The checks have Kafka's order: size of the group, protocols, identity of the member.
+The checks run in Kafka's order: group size, protocols, member identity.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ JoinDecision = Decision[JoinGroupResponse, Entry]
 _MEMBER_ID_REQUIRED_SINCE: Final = 4  # KIP-394
 _SKIP_ASSIGNMENT_SINCE: Final = 9  # KIP-814
 _KAFKA_PYTHON_DELAY_MS: Final = 150
-"""The minimum initial delay for a group whose first member is kafka-python, with `klamm.lenient`.
+"""The minimum initial rebalance delay if a group's first member is kafka-python and `klamm.lenient` is set.
 
-kafka-python joins before it has the metadata of its topics, which it requests up to 100 ms later (`retry_backoff_ms`).
-Elected earlier, it assigns nothing and joins again; if a poll times out during that second join, version 3.0 never
-reads a record. Kafka's default delay of 3 s hides this.
+kafka-python joins before it has its topics' metadata, which it requests up to 100 ms later (`retry_backoff_ms`). If it
+is elected leader before then, it assigns nothing and rejoins. If a poll times out during that second join, kafka-python
+3.0 never reads a record. Kafka's default delay of 3 s hides this bug.
 """
 
 
 def protocols_of(request: JoinGroupRequest) -> Protocols:
-    """Protocols by name, in order of preference. Of a repeated name the first counts."""
+    """Return the request's protocols by name, in order of preference. Duplicate names are ignored."""
     protocols: dict[str, bytes] = {}
     for protocol in request.protocols:
         protocols.setdefault(intern(protocol.name), protocol.metadata)
@@ -55,15 +55,15 @@ def protocols_of(request: JoinGroupRequest) -> Protocols:
 
 
 class ClassicJoin:
-    """The JoinGroup command of one shard."""
+    """Handles JoinGroup for the classic groups of one shard."""
 
     def __init__(self, groups: Groups, rebalance: ClassicRebalance, settings: GroupSettings, entropy: Entropy) -> None:
         self._groups, self._rebalance, self._settings, self._entropy = groups, rebalance, settings, entropy
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> JoinDecision:
-        """Join an existing group. The coordinator has created a new one before.
+        """Add a member to a group, which the coordinator has already created if necessary.
 
-        The response is a Reply while the group waits for its other members.
+        The response is a pending Reply while the group waits for its other members.
         """
         changes = Changes()
         group = self._groups.get(request.group_id)
@@ -80,7 +80,7 @@ class ClassicJoin:
         return changes.decide(self._join_new(changes, context, request, group, protocols))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Whether group.max.size admits the member. During the join phase only members that have joined count."""
+        """Return whether group.max.size admits the member. In the join phase, only rejoined members count."""
         member = group.members.get(member_id)
         if group.state is PREPARING_REBALANCE:
             has_joined = member is not None and member.join_reply is not None
@@ -120,7 +120,7 @@ class ClassicJoin:
         member_id = request.member_id
         if (known := group.rebalance.pending_join.get(member_id)) is not None:
             if request.group_instance_id is not None:
-                # Only dynamic members are sent such ids. Kafka fails on an internal check here.
+                # Only dynamic members get pending ids. Kafka fails an internal check here.
                 return join_error(errors.UNKNOWN_SERVER_ERROR, "")
             return self._add(changes, context, request, group, known, protocols)
         if code := group.check_member(member_id, request.group_instance_id):
@@ -128,8 +128,8 @@ class ClassicJoin:
         member = group.members[member_id]
         if group.state is EMPTY:
             return join_error(errors.UNKNOWN_MEMBER_ID, member_id)
-        # A join without a change is repeated, or that of a follower. A leader requests a rebalance with it, for reasons
-        # that are not in its metadata.
+        # An unchanged JoinGroup is a retry or comes from a follower, so it needs no rebalance. The leader of a stable
+        # group is the exception: it rejoins to trigger a rebalance for reasons that its metadata does not show.
         if (
             group.state is COMPLETING_REBALANCE or (group.state is STABLE and group.leader_id != member_id)
         ) and member.has_protocols(protocols):
@@ -168,7 +168,8 @@ class ClassicJoin:
         joining = member.join_reply = Reply()
         group.add(member)
         self._note(group, member, request)
-        # It has no member id for heartbeats yet, and its client may have timed out and sent another JoinGroup.
+        # The client cannot send heartbeats before it knows its member id, and may time out and join as another member.
+        # Limit how long this member can stay.
         self._rebalance.expect(changes, group.group_id, member_id, self._settings.new_member_join_timeout_ms)
         self._rebalance.prepare_or_complete(
             changes,
@@ -200,9 +201,9 @@ class ClassicJoin:
         member_id: str,
         protocols: Protocols,
     ) -> JoinAnswer:
-        """A static member has restarted and has no member id (KIP-345): replace the old member.
+        """Replace a static member that has restarted and joins without a member id (KIP-345).
 
-        A stable group whose protocol stays the same is not rebalanced, only the new id is stored.
+        If the group is stable and its protocol stays the same, the new id is persisted without a rebalance.
         """
         instance_id = request.group_instance_id
         assert instance_id is not None
@@ -234,7 +235,7 @@ class ClassicJoin:
         leader_before: str | None,
         joining: Reply[JoinGroupResponse],
     ) -> Callable[[int], Decision[None, Entry] | None]:
-        """Respond once the new id of a static member is committed, or refused by the log."""
+        """Return the callback that responds once the static member's new id is committed or the write fails."""
 
         def settled(code: int) -> Decision[None, Entry] | None:
             if code:
@@ -252,7 +253,7 @@ class ClassicJoin:
                 if api_version >= _SKIP_ASSIGNMENT_SINCE:
                     response.skip_assignment = group.leader_id == new.member_id
                 else:
-                    # As the leader, an old client would send a new assignment, although the others do not rebalance.
+                    # An old client that is told it leads would compute an assignment, although no rebalance is running.
                     response.leader, response.members = leader_before or "", []
                 joining.resolve(response)
             return None
@@ -261,7 +262,7 @@ class ClassicJoin:
 
 
 def _rebalance_timeout_ms(request: JoinGroupRequest) -> int:
-    """The session timeout in version 0, which has no rebalance timeout."""
+    """Return the rebalance timeout. Version 0 has none and uses the session timeout."""
     return request.session_timeout_ms if request.rebalance_timeout_ms == -1 else request.rebalance_timeout_ms
 
 

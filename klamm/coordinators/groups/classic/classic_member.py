@@ -15,9 +15,10 @@ Protocols = Mapping[str, bytes]
 
 
 class ClassicMember:
-    """One member. `protocols` are all that it supports; after a reload only the one that was selected.
+    """A member of a classic group.
 
-    There are many, so equal texts and numbers are one object.
+    `protocols` holds all protocols that the member supports, but only the selected one after a reload from the log.
+    Strings and numbers are interned, because there can be many members.
     """
 
     __slots__ = (
@@ -57,7 +58,7 @@ class ClassicMember:
         self.protocols = protocols
         self.assignment = assignment
         self.is_new = False
-        """Has not completed a rebalance yet. It cannot send heartbeats, so only its join times out."""
+        """Whether the member has yet to complete its first join. Until then, only the join timeout applies."""
         self.join_reply: Reply[JoinGroupResponse] | None = None
         self.sync_reply: Reply[SyncGroupResponse] | None = None
 
@@ -67,11 +68,14 @@ class ClassicMember:
 
     @property
     def is_alive_without_heartbeat(self) -> bool:
-        """A member with a pending request cannot send heartbeats. A new one has a timeout of its own."""
+        """Whether the session must not expire, because a pending request keeps the member from sending heartbeats.
+
+        This excludes new members, which have a separate timeout.
+        """
         return not self.is_new and (self.join_reply is not None or self.sync_reply is not None)
 
     def has_protocols(self, protocols: Protocols) -> bool:
-        """Whether they are the same, in the same order."""
+        """Return whether `protocols` equals the member's protocols, including their order."""
         return list(self.protocols.items()) == list(protocols.items())
 
     def metadata(self, protocol: str | None) -> bytes:

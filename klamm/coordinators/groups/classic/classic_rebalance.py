@@ -1,6 +1,6 @@
-"""Rebalances of classic groups: the join phase, the sync phase, and the sessions of members.
+"""Rebalances of classic groups: the join phase, the sync phase, and member sessions.
 
-All methods are part of a command, which passes its `Changes`.
+The methods run inside a command, and add their records and timers to the command's `Changes`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 
 def joined(group: ClassicGroup, member_id: str) -> JoinGroupResponse:
-    """The response to JoinGroup for a member of the current generation. The leader also gets the list of members."""
+    """Build the JoinGroup response for a member of the current generation. The leader's lists all members."""
     members = []
     if group.leader_id == member_id:
         members = [
@@ -55,7 +55,7 @@ def joined(group: ClassicGroup, member_id: str) -> JoinGroupResponse:
 
 
 class ClassicRebalance:
-    """The rebalances of all classic groups of one shard."""
+    """Runs the rebalances of one shard's classic groups."""
 
     def __init__(self, groups: Groups, settings: GroupSettings, clock: Clock, events: GroupEvents) -> None:
         self._groups, self._settings, self._clock = groups, settings, clock
@@ -65,16 +65,16 @@ class ClassicRebalance:
     # Rebalances
 
     def prepare_or_complete(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
-        """A member has joined, left or changed: start a rebalance, or complete the join phase if all have joined."""
+        """Start a rebalance after a membership change. If one is running, end its join phase once all have joined."""
         if group.can_rebalance:
             self.prepare(changes, group, reason, delay_min_ms)
         else:
             self.maybe_complete_join(changes, group)
 
     def prepare(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
-        """Start the join phase. It is prolonged for a group that was empty, so that its first members join together.
+        """Start the join phase. A group that was empty waits for an initial delay, so that more members can join.
 
-        `delay_min_ms` is a lower bound for that initial delay.
+        `delay_min_ms` is a lower bound for that delay.
         """
         self._note(group, "rebalance", reason)
         if group.state is COMPLETING_REBALANCE:
@@ -112,12 +112,12 @@ class ClassicRebalance:
             for member_id in missing:
                 self.events.add(group.group_id, "remove", reason, member_id=member_id)
         if group.members and not group.elect_joined_leader():
-            # There are only static members, and none has joined: wait until their sessions expire.
+            # Only static members are left, and none has rejoined. Wait until their sessions expire.
             self._set_join_timer(changes, group)
             return
         group.next_generation(self._clock.time_ms())
         if group.state is EMPTY:
-            # If the log refuses it, the previous generation is loaded after a restart, and times out.
+            # If this write fails, a restart loads the previous generation, whose members then time out.
             changes.records.append(group_record(group, {}))
             return
         log.info("group %s: generation %d with %d members", group.group_id, group.generation_id, len(group.members))
@@ -154,7 +154,7 @@ class ClassicRebalance:
         )
 
     def _expire_initial(self, group_id: str, delay_ms: int, remaining_ms: int) -> Decision[None, Any]:
-        """The initial delay is over. It starts again if a member has joined, up to the rebalance timeout."""
+        """End the initial delay, or extend it (up to the rebalance timeout) if a member has joined meanwhile."""
         changes = Changes()
         group = classic_group(self._groups, group_id)
         if group is None or group.state is not PREPARING_REBALANCE:
@@ -168,14 +168,14 @@ class ClassicRebalance:
         return changes.decide(None)
 
     def _note(self, group: ClassicGroup, kind: str, text: str) -> None:
-        """Record an event with the partitions that members have."""
+        """Record a group event that includes the members' current assignments."""
         holders = (Holder(m.member_id, m.client_id, m.assignment) for m in group.members.values() if m.assignment)
         self.events.add(group.group_id, kind, text, epoch=group.generation_id, holders=holders)
 
     # The sync phase
 
     def assigned(self, group: ClassicGroup) -> None:
-        """The members get the assignment of this generation."""
+        """Record the event that the members have received this generation's assignment."""
         self._note(group, "assign", "the members have their partitions")
 
     def end_sync_phase(self, changes: Changes, group: ClassicGroup) -> None:
@@ -221,7 +221,7 @@ class ClassicRebalance:
         changes.set_timer(("session", group.group_id, member.member_id), member.session_timeout_ms, self._session_end)
 
     def expect(self, changes: Changes, group_id: str, member_id: str, timeout_ms: int) -> None:
-        """Remove the member, or a member id that is not used yet, unless it sends a request within `timeout_ms`."""
+        """Set a timer that removes a member or pending member id unless it sends a request within `timeout_ms`."""
         changes.set_timer(("session", group_id, member_id), timeout_ms, self._session_end)
 
     def _expire_session(self, key: tuple[str, str, str]) -> Decision[None, Any]:
@@ -244,7 +244,7 @@ class ClassicRebalance:
         return changes.decide(None)
 
     def expel(self, group: ClassicGroup, member_id: str, reason: str) -> Decision[None, Any]:
-        """End the session of a member now."""
+        """Remove a member immediately, as if its session had expired."""
         if member_id in group.rebalance.pending_join:
             return self._expire_session(("session", group.group_id, member_id))
         changes, member = Changes(), group.members.get(member_id)

@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 
 _VERSION: Final = 3
-"""Of GroupMetadataValue, as Kafka writes it."""
+"""The GroupMetadataValue version that Kafka writes."""
 
 
 def empty_group_record(group_id: str, now_ms: int) -> CoordinatorRecord:
-    """A new group without members."""
+    """Build the record for a new group without members."""
     value = g.GroupMetadataValue(
         protocol_type="", generation=0, protocol=None, leader=None, current_state_timestamp=now_ms, members=[]
     )
@@ -24,7 +24,7 @@ def empty_group_record(group_id: str, now_ms: int) -> CoordinatorRecord:
 
 
 def group_record(group: ClassicGroup, assignments: Mapping[str, bytes]) -> CoordinatorRecord:
-    """The group's current generation, with `assignments` by member id. A member without one gets the empty one."""
+    """Build the record of the group's current generation. Members missing from `assignments` get empty bytes."""
     value = g.GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation_id,

@@ -1,6 +1,6 @@
-"""SyncGroup, Heartbeat and LeaveGroup: the requests of members between two joins.
+"""SyncGroup, Heartbeat and LeaveGroup for classic groups.
 
-An assignment is sent to the members once it is committed.
+An assignment is sent to the members only after it is committed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def sync_error(code: int) -> SyncGroupResponse:
 
 
 class MemberRequests:
-    """The commands of one shard."""
+    """Handles SyncGroup, Heartbeat and LeaveGroup for one shard."""
 
     def __init__(self, groups: Groups, rebalance: ClassicRebalance) -> None:
         self._groups, self._rebalance = groups, rebalance
@@ -46,7 +46,7 @@ class MemberRequests:
     # SyncGroup
 
     def sync(self, request: SyncGroupRequest) -> SyncDecision:
-        """Get the member's assignment; the leader sends those of all. The response is a Reply until it has done so."""
+        """Respond with the member's assignment. The response is a pending Reply until the leader has sent it."""
         changes = Changes()
         group = self._groups.get(request.group_id)
         if not isinstance(group, ClassicGroup) or group.state is EMPTY:
@@ -86,7 +86,10 @@ class MemberRequests:
         return errors.NONE
 
     def _sync_settled(self, group: ClassicGroup, generation: int) -> Callable[[int], Decision[None, Entry] | None]:
-        """Respond once the assignment is committed, or refused by the log, unless the group has a new generation."""
+        """Return the callback that answers pending SyncGroups once the assignment is committed or the write fails.
+
+        The callback does nothing if the group has moved to another generation.
+        """
 
         def settled(code: int) -> Decision[None, Entry] | None:
             if group.generation_id != generation:
@@ -124,7 +127,7 @@ class MemberRequests:
     # LeaveGroup
 
     def leave(self, request: LeaveGroupRequest) -> LeaveDecision:
-        """Remove members by their ids or, as administrators do, by their instance ids alone.
+        """Remove members by member id, or by instance id alone as admin clients do.
 
         Raises KafkaError UNKNOWN_MEMBER_ID if there is no such group.
         """
@@ -171,5 +174,5 @@ class MemberRequests:
 
 
 def _differ(given: str | None, known: str | None) -> bool:
-    """Whether a member has sent another protocol than the group's. Clients before version 5 send none."""
+    """Return whether a request's protocol differs from the group's. Clients before version 5 send None."""
     return given != known and given is not None and known is not None

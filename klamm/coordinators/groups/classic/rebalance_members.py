@@ -1,4 +1,4 @@
-"""What a group knows of its members during a rebalance. A group at rest does without, as there are many."""
+"""Bookkeeping for a running rebalance. Stable groups drop it to save memory."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ if TYPE_CHECKING:
 
 
 class RebalanceMembers:
-    """Counts, so that a JoinGroup need not iterate over all members, and those from whom a request is due.
+    """Member counts that keep JoinGroup O(1), and the members whose JoinGroup or SyncGroup is outstanding.
 
-    Before a member changes it is removed, and then added again.
+    To change a member, call `remove`, change it, and call `add`.
     """
 
     __slots__ = ("_supporting", "joining", "members", "pending_join", "pending_sync")
@@ -21,10 +21,13 @@ class RebalanceMembers:
     def __init__(self, members: Iterable[ClassicMember]) -> None:
         self.members = 0
         self.joining = 0
-        """Members with a pending JoinGroup."""
+        """The number of members with a pending JoinGroup."""
         self._supporting: dict[str, int] = {}
         self.pending_join: dict[str, str] = {}
-        """New member ids that clients have not joined with yet (KIP-394). The value is the same object as the key."""
+        """Member ids that were issued but not yet used to join (KIP-394).
+
+        Each maps to itself, so the string is reused.
+        """
         self.pending_sync: dict[str, None] = {}
         """Members of this generation that have not sent SyncGroup yet."""
         for member in members:
@@ -45,10 +48,10 @@ class RebalanceMembers:
                 del self._supporting[name]
 
     def is_common(self, protocol: str) -> bool:
-        """Whether every member supports it."""
+        """Return whether every member supports `protocol`."""
         return self._supporting.get(protocol, 0) == self.members
 
     @property
     def is_over(self) -> bool:
-        """Whether no request is due, and none waits for others."""
+        """Whether no JoinGroup or SyncGroup is outstanding and no member waits for a JoinGroup response."""
         return not (self.pending_join or self.pending_sync or self.joining)

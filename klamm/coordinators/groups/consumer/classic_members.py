@@ -1,7 +1,8 @@
-"""Members of consumer groups that use the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+"""Serves JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of consumer groups.
 
-The coordinator assigns their partitions like those of all members. A response to JoinGroup names no leader, and
-heartbeats request a rebalance when a member has to give up or gets partitions. Generations are member epochs.
+The coordinator assigns partitions to these members as to any other, so JoinGroup responses name no leader. Heartbeat
+responses ask a member to rejoin when it must revoke partitions or can take new ones. The member epoch serves as the
+generation id.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _MEMBER_ID_REQUIRED_SINCE = 4  # JoinGroup (KIP-394)
 
 
 class ClassicMembers:
-    """The commands of one shard, for groups that are consumer groups."""
+    """Handles classic-protocol requests to the consumer groups of one shard."""
 
     def __init__(self, parts: ShardParts, downgrade: Downgrade) -> None:
         self._parts, self._downgrade = parts, downgrade
@@ -180,7 +181,7 @@ class ClassicMembers:
     def _member(
         self, group: ConsumerGroup, request: SyncGroupRequest | HeartbeatRequest
     ) -> tuple[ConsumerMember, ClassicProtocol]:
-        """The member of a request. Raises KafkaError."""
+        """Return the sender of a request and its classic protocol. Raises KafkaError if its id or epoch is wrong."""
         if request.group_instance_id is None:
             member = group.member(request.member_id)
         else:
@@ -193,7 +194,7 @@ class ClassicMembers:
         return member, member.classic
 
     def _expect_join(self, changes: Changes, group: ConsumerGroup, member: ConsumerMember) -> None:
-        """The member has to join again within its rebalance timeout. More heartbeats do not prolong it."""
+        """Require the member to rejoin within its rebalance timeout. Later heartbeats do not extend the deadline."""
         if member.member_id not in group.must_join:
             group.expect_join(member.member_id)
             key = group.group_id, member.member_id
@@ -228,7 +229,7 @@ class ClassicMembers:
 
 
 def _waits(group: ConsumerGroup, member: ConsumerMember) -> bool:
-    """Whether another member still has a partition of the member's target."""
+    """Return whether another member still owns a partition in this member's target assignment."""
     return any(
         partition not in member.assigned.get(topic_id, ()) and group.is_taken(topic_id, partition)
         for topic_id, partitions in group.targets.get(member.member_id, {}).items()

@@ -1,4 +1,4 @@
-"""The commands of one shard for consumer groups."""
+"""Assembles the objects that serve one shard's consumer groups."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class ConsumerCommands:
-    """See `EpochCommands`."""
+    """The `EpochCommands` implementation for consumer groups."""
 
     group_class: type[EpochGroup[Any]] = ConsumerGroup
     group_key: type[Message] = ConsumerGroupMetadataKey

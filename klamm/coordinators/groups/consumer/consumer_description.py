@@ -54,7 +54,7 @@ class ConsumerDescription(Description[ConsumerGroup, DescribedConsumerGroup]):
         )
 
     def _assignment(self, partitions: Mapping[bytes, Iterable[int]]) -> Assignment:
-        """Topics that exist, with their names."""
+        """Convert `partitions` to the response's format, adding topic names and omitting deleted topics."""
         by_id = self._topics.image.topics.by_id
         return Assignment(
             topic_partitions=[

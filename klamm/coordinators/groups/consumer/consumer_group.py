@@ -1,6 +1,6 @@
-"""A consumer group: members with epochs, and the target assignment that the coordinator has computed.
+"""A consumer group: its members, their epochs, and the target assignment that the coordinator has computed.
 
-All of it is in the log. Only `apply` changes it.
+This state is persisted in the log, and only `apply` changes it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from klamm.kproto.formats import group_records as g
 
 
 class ConsumerState(Enum):
-    """Values are the names that clients see."""
+    """The state of a consumer group. The values are the names that clients see."""
 
     EMPTY = "Empty"
     ASSIGNING = "Assigning"
@@ -33,11 +33,14 @@ class ConsumerState(Enum):
 
 
 class ConsumerGroup(CommittingGroup[ConsumerMember]):
-    """One group. A command that creates it works on an object that is dropped; the records create another."""
+    """A consumer group (KIP-848).
+
+    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    """
 
     type_name = "consumer"
     must_join: Set[str] = frozenset()
-    """The classic members with a deadline for their next JoinGroup. It is not in the log."""
+    """The classic members that have a deadline for their next JoinGroup. Not persisted."""
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -46,9 +49,9 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         """Instance id -> member id."""
         self.subscriptions = Subscriptions()
         self.has_old_topics = False
-        """Whether the log has a list of topics from Kafka 4.0."""
+        """Whether the log still has the partition metadata record that Kafka 4.0 wrote."""
         self._taken: dict[bytes, dict[int, int]] | None = None
-        """Topic id -> partition -> epoch of the member that has it. None as long as there is one member at most."""
+        """Topic id -> partition -> the owner's epoch. Only built once the group has a second member."""
         self._holding: dict[str, None] | None = None
         """The members with assigned partitions. None until the group has more than `HOLDERS_MAX` members."""
 
@@ -121,12 +124,12 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
             _take(self._taken, member)
 
     def forget_join(self, member_id: str) -> None:
-        """The member has joined again, or is removed."""
+        """Record that the member no longer has to rejoin, because it has rejoined or was removed."""
         if isinstance(self.must_join, set):
             self.must_join.discard(member_id)
 
     def expect_join(self, member_id: str) -> None:
-        """A classic member has to join again."""
+        """Record that a classic member has to rejoin."""
         if not isinstance(self.must_join, set):
             self.must_join = set()
         self.must_join.add(member_id)
@@ -134,13 +137,16 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
     # Queries
 
     def is_taken(self, topic_id: bytes, partition: int) -> bool:
-        """Whether a member has the partition, or has to give it up."""
+        """Return whether any member owns the partition, including one that is still revoking it."""
         if self._taken is not None:
             return partition in self._taken.get(topic_id, ())
         return any(member.assigned_since(topic_id, partition) is not None for member in self.members.values())
 
     def holders(self) -> list[Holder]:
-        """The members with partitions, for an event; none if they are too many. Each join needs them."""
+        """Return the members that own partitions, for a group event, or [] if there are more than `HOLDERS_MAX`.
+
+        This runs on every join, so large groups use an index instead of scanning all members.
+        """
         members: Iterable[ConsumerMember] = self.members.values()
         if len(self.members) > HOLDERS_MAX:
             if self._holding is None:
@@ -153,13 +159,13 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         return None if member_id is None else self.members[member_id]
 
     def target_of(self, member: ConsumerMember) -> Assignment:
-        """The target of a member. That of a static one belongs to its instance id."""
+        """Return a member's target assignment. A static member's target is looked up by instance id."""
         member_id = member.member_id
         if member.instance_id is not None:
             member_id = self.static_members.get(member.instance_id, "")
         return self.targets.get(member_id, {})
 
-    # The interface of all groups
+    # The `Group` interface
 
     @property
     def state(self) -> ConsumerState:
@@ -198,7 +204,7 @@ def _take(taken: dict[bytes, dict[int, int]], member: ConsumerMember) -> None:
 
 
 def _release(taken: dict[bytes, dict[int, int]], owned: Owned, epoch: int) -> None:
-    """Another member may have got a partition in a later epoch: then it keeps it."""
+    """Remove the `owned` partitions from `taken`, except those that another member took in a later epoch."""
     for topic_id, partitions in owned.items():
         of_topic = taken.get(topic_id, {})
         for partition in partitions:

@@ -1,4 +1,4 @@
-"""The heartbeats of consumer groups, on their way to a shard."""
+"""Validates ConsumerGroupHeartbeat requests and routes them to the group's shard."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class ConsumerGroups:
     def heartbeat(
         self, context: RequestContext, request: ConsumerGroupHeartbeatRequest
     ) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
-        """ConsumerGroupHeartbeat."""
+        """Serve ConsumerGroupHeartbeat. A subscription regex is compiled first, without blocking the event loop."""
         try:
             check_request(context.api_version, request, self._settings)
         except KafkaError as error:

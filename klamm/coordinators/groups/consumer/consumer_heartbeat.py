@@ -1,6 +1,7 @@
-"""ConsumerGroupHeartbeat, the only request of members: they join, report their partitions, and leave with it.
+"""ConsumerGroupHeartbeat, the single request with which members join, report their partitions, and leave.
 
-A heartbeat updates the member, computes a new target assignment if the group needs one, and moves the member on.
+A heartbeat updates the member, computes a new target assignment if the group needs one, and reconciles the member with
+its target.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ from klamm.tuples import NamedTuple
 log = logging.getLogger(__name__)
 
 ReplaceClassic = Callable[[Changes, Group], ConsumerGroup]
-"""Makes a consumer group of a group of another type. Raises GROUP_ID_NOT_FOUND if that is not possible."""
+"""Converts a group of another type to a consumer group. Raises GROUP_ID_NOT_FOUND if that is not possible."""
 
 
 def heartbeat_error(code: int, message: str | None = None) -> ConsumerGroupHeartbeatResponse:
@@ -57,7 +58,7 @@ def heartbeat_error(code: int, message: str | None = None) -> ConsumerGroupHeart
 
 
 class ShardParts(NamedTuple):
-    """What the commands of consumer groups share."""
+    """The per-shard dependencies of the consumer group commands."""
 
     groups: Groups
     topics: GroupTopics
@@ -70,7 +71,7 @@ class ShardParts(NamedTuple):
 
 
 class ConsumerHeartbeat:
-    """The command of one shard."""
+    """Handles ConsumerGroupHeartbeat for one shard."""
 
     def __init__(self, parts: ShardParts, replace_classic: ReplaceClassic) -> None:
         self._parts, self._replace_classic = parts, replace_classic
@@ -78,7 +79,10 @@ class ConsumerHeartbeat:
     def heartbeat(
         self, context: RequestContext, request: ConsumerGroupHeartbeatRequest, pattern_error: KafkaError | None = None
     ) -> Decision[ConsumerGroupHeartbeatResponse, Entry]:
-        """`pattern_error`: why the pattern of the request is invalid. As in Kafka, the member is checked first."""
+        """Handle a heartbeat.
+
+        `pattern_error` is set if the request's regex is invalid. As in Kafka, errors about the member take precedence.
+        """
         changes = Changes()
         try:
             if request.member_epoch in (LEAVES, STATIC_LEAVE):
@@ -88,7 +92,7 @@ class ConsumerHeartbeat:
             return Decision(heartbeat_error(error.code, error.message))
 
     def start_sessions(self, changes: Changes, group: ConsumerGroup) -> None:
-        """The group is loaded: its members have one session timeout to send a heartbeat."""
+        """Start the timers of a loaded group. Each member gets one session timeout to send a heartbeat."""
         parts, group_id = self._parts, group.group_id
         timeout_ms = parts.times.of(parts.topics.image, group_id).session_timeout_ms
         for member in group.members.values():
@@ -105,7 +109,7 @@ class ConsumerHeartbeat:
             known = group.static_member(request.instance_id)
             member = check_static(known, request.member_id, request.instance_id)
             if request.member_epoch == STATIC_LEAVE:
-                # The next member with this instance id gets the partitions, if it joins within the session.
+                # The next member with this instance id inherits the partitions if it joins before the session expires.
                 left = member._replace(
                     epoch=STATIC_LEAVE,
                     revoking=NOTHING,
@@ -173,7 +177,7 @@ class ConsumerHeartbeat:
     def _member(
         self, changes: Changes, group: ConsumerGroup, member_id: str, request: ConsumerGroupHeartbeatRequest
     ) -> ConsumerMember:
-        """The member before this request; a new one if it joins."""
+        """Return the member's state before this request, or a new member if it is joining."""
         is_joining, instance_id = request.member_epoch == JOINS, request.instance_id
         if instance_id is None:
             if is_joining and member_id not in group.members:
@@ -201,14 +205,14 @@ class Update(NamedTuple):
     before: ConsumerMember
     after: ConsumerMember
     needs_target: bool
-    """Whether the group needs a new target assignment for it."""
+    """Whether the change requires a new target assignment."""
     has_new_topics: bool
     owned: Sequence[OwnedTopic] | None
-    """The partitions that the member says it has."""
+    """The partitions that the member reports as owned."""
 
 
 def replace_member(changes: Changes, group: ConsumerGroup, known: ConsumerMember, member_id: str) -> ConsumerMember:
-    """A static member comes back with another member id, and gets what it had."""
+    """Move a static member's subscription and assignment to the new member id that it has rejoined with."""
     member = known._replace(member_id=member_id, epoch=0, previous_epoch=0)
     changes.records += records.member_tombstones(group.group_id, known.member_id)
     changes.records.append(records.member_record(group.group_id, member))
@@ -220,7 +224,7 @@ def replace_member(changes: Changes, group: ConsumerGroup, known: ConsumerMember
 def advance(
     parts: ShardParts, changes: Changes, group: ConsumerGroup, update: Update, times: GroupTimes
 ) -> ConsumerMember:
-    """Update the group for a member that has changed, and move the member towards its target."""
+    """Bump the group epoch and compute new targets if needed, then reconcile the member and return its new state."""
     before, after, topics = update.before, update.after, parts.topics
     subscriptions, epoch = group.subscriptions, group.epoch
     default = parts.settings.assignors[0]
@@ -273,7 +277,7 @@ def advance(
 
 
 def _is_at_rest(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopics) -> bool:
-    """Whether `advance` has nothing to do for a member that has not changed."""
+    """Return whether `advance` can be skipped for an unchanged member."""
     return (
         group.epoch == group.target_epoch
         and member.is_reconciled_to(group.epoch)
@@ -282,7 +286,7 @@ def _is_at_rest(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopic
 
 
 def _reason(update: Update) -> str:
-    """Why the group needs a new assignment."""
+    """Describe why the group needs a new assignment, for the rebalance event."""
     before, after = update.before, update.after
     if not before.topics and not before.pattern:
         return f"new member {after.member_id}"
@@ -291,7 +295,7 @@ def _reason(update: Update) -> str:
 
 
 def _with_member(group: ConsumerGroup, update: Update) -> Subscriptions:
-    """The subscriptions of the group once the member is updated."""
+    """Return a copy of the group's subscriptions with the member's update applied."""
     before, after = update.before, update.after
     subscriptions = Subscriptions(group.subscriptions)
     replaced = group.static_member(after.instance_id)
@@ -312,7 +316,7 @@ def _existing(groups: Groups, group_id: str, message: str) -> ConsumerGroup:
 
 
 def _updated(member: ConsumerMember, context: RequestContext, request: ConsumerGroupHeartbeatRequest) -> ConsumerMember:
-    """The member with the fields of the request. Those that have not changed can be null or -1."""
+    """Return the member updated with the request's fields. A field that is null or -1 is unchanged."""
     names, pattern, timeout_ms = (
         request.subscribed_topic_names,
         request.subscribed_topic_regex,
@@ -350,7 +354,11 @@ def _left(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRespo
 def _response(
     request: ConsumerGroupHeartbeatRequest, before: ConsumerMember, member: ConsumerMember, interval_ms: int
 ) -> ConsumerGroupHeartbeatResponse:
-    """The assignment is only sent if it has changed, or if the member has sent all fields, as after an error."""
+    """Build the heartbeat response.
+
+    It includes the assignment only if that has changed, the member is joining, or the request has all fields set, as
+    clients do after an error.
+    """
     is_full = (
         request.rebalance_timeout_ms != -1
         and (request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None)

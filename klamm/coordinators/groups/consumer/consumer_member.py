@@ -14,25 +14,25 @@ NOTHING: Final[Owned] = {}
 
 
 class MemberState(IntEnum):
-    """How far a member is on the way to its target assignment. The values are those of the records."""
+    """A member's progress towards its target assignment. The values are the ones stored in records."""
 
     STABLE = 0
     UNREVOKED = 1
-    """It has to give up partitions first."""
+    """The member must first revoke partitions."""
     UNRELEASED = 2
-    """It waits for partitions that other members still have."""
+    """The member waits for partitions that other members still own."""
     UNKNOWN = 127
 
 
 class ClassicProtocol(NamedTuple):
-    """What a member that uses the classic protocol has joined with: names and metadata in order of preference."""
+    """The JoinGroup parameters of a classic member. `protocols` holds (name, metadata) in order of preference."""
 
     session_timeout_ms: int
     protocols: tuple[tuple[str, bytes], ...]
 
 
 class ConsumerMember(NamedTuple):
-    """`assigned` are the partitions that it may read, `revoking` those that it still has to give up."""
+    """A member's state. It may consume the `assigned` partitions, and has yet to give up those in `revoking`."""
 
     member_id: str
     epoch: int = 0
@@ -52,7 +52,7 @@ class ConsumerMember(NamedTuple):
     """None for a member that uses the consumer protocol."""
 
     def moved_to(self, epoch: int, state: MemberState, assigned: Owned, revoking: Owned = NOTHING) -> ConsumerMember:
-        """The member in its next epoch, which may be the same."""
+        """Return a copy with a new state and assignment. `epoch` may equal the current epoch."""
         return self._replace(epoch=epoch, previous_epoch=self.epoch, state=state, assigned=assigned, revoking=revoking)
 
     @property
@@ -63,7 +63,7 @@ class ConsumerMember(NamedTuple):
         return self.state == MemberState.STABLE and self.epoch == epoch
 
     def assigned_since(self, topic_id: bytes, partition: int) -> int | None:
-        """The epoch in which it got a partition; None if it does not have it."""
+        """Return the epoch in which the partition was assigned to this member, or None if it is not assigned."""
         for owned in (self.assigned, self.revoking):
             epoch = owned.get(topic_id, {}).get(partition)
             if epoch is not None:
@@ -72,7 +72,7 @@ class ConsumerMember(NamedTuple):
 
 
 class OwnedTopic(Protocol):
-    """Partitions that a member says it has."""
+    """The partitions of one topic that a member reports as owned."""
 
     @property
     def topic_id(self) -> bytes: ...
@@ -82,14 +82,14 @@ class OwnedTopic(Protocol):
 
 
 def owns_any(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Whether the member still has one of these partitions. It does if it says nothing."""
+    """Return whether `owned` includes a partition in `of`. A member that reports None is assumed to own one."""
     if owned is None:
         return True
     return any(partition in of.get(topic.topic_id, ()) for topic in owned for partition in topic.partitions)
 
 
 def owns_only(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Whether the member says that it has none but these partitions."""
+    """Return whether `owned` is a subset of `of`. False if the member reports None."""
     if owned is None:
         return False
     return all(

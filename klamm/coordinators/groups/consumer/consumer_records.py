@@ -23,7 +23,7 @@ def group_record(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRe
 
 
 def member_record(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
-    """What the member has said of itself."""
+    """Build the record with a member's metadata and subscription."""
     classic = member.classic
     value = _MemberValue(
         instance_id=member.instance_id,
@@ -48,7 +48,7 @@ def member_record(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
 
 
 def described_by(member: ConsumerMember, value: _MemberValue) -> ConsumerMember:
-    """`member` with the properties in a member record."""
+    """Return `member` updated with the contents of a member metadata record."""
     classic = value.classic_member_metadata
     return member._replace(
         instance_id=value.instance_id,
@@ -68,7 +68,7 @@ def described_by(member: ConsumerMember, value: _MemberValue) -> ConsumerMember:
 
 
 def current_record(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
-    """The member's epoch and partitions."""
+    """Build the record with a member's epoch and current assignment."""
     value = g.ConsumerGroupCurrentMemberAssignmentValue(
         member_epoch=member.epoch,
         previous_member_epoch=member.previous_epoch,
@@ -88,7 +88,7 @@ def _topic_partitions(owned: Owned) -> list[g.TopicPartitions]:
 
 
 def placed_by(member: ConsumerMember, value: g.ConsumerGroupCurrentMemberAssignmentValue) -> ConsumerMember:
-    """`member` with the epoch and partitions in a record."""
+    """Return `member` updated with the epoch and partitions of a current assignment record."""
     known = value.state in (MemberState.STABLE, MemberState.UNREVOKED, MemberState.UNRELEASED)
     return member._replace(
         epoch=value.member_epoch,
@@ -100,7 +100,7 @@ def placed_by(member: ConsumerMember, value: g.ConsumerGroupCurrentMemberAssignm
 
 
 def _owned(topics: Iterable[g.TopicPartitions], member_epoch: int) -> Owned:
-    # Kafka before 4.3 writes no epochs of partitions.
+    # Kafka before 4.3 does not write per-partition epochs.
     return {
         topic.topic_id: dict(zip(topic.partitions, topic.assignment_epochs, strict=True))
         if topic.assignment_epochs and len(topic.assignment_epochs) == len(topic.partitions)
@@ -120,7 +120,10 @@ def target_record(group_id: str, member_id: str, assignment: Assignment) -> Coor
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """The group epoch of the targets, and when they were computed; 0: the next ones need not wait."""
+    """Build the record with the target assignment's epoch and creation time.
+
+    A timestamp of 0 lets the next assignment skip the assignment interval.
+    """
     return CoordinatorRecord(
         g.ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id),
         g.ConsumerGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms),
@@ -130,7 +133,7 @@ def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> Coordin
 def pattern_record(
     group_id: str, pattern: str, topics: Iterable[str], version: int, timestamp_ms: int
 ) -> CoordinatorRecord:
-    """The topics that match a pattern, at a version of the metadata."""
+    """Build the record with the topics that match a regex at metadata offset `version`."""
     return CoordinatorRecord(
         g.ConsumerGroupRegularExpressionKey(group_id=group_id, regular_expression=pattern),
         g.ConsumerGroupRegularExpressionValue(topics=sorted(topics), version=version, timestamp=timestamp_ms),
@@ -142,19 +145,19 @@ def pattern_tombstone(group_id: str, pattern: str) -> CoordinatorRecord:
 
 
 def old_topics_tombstone(group_id: str) -> CoordinatorRecord:
-    """Removes the list of topics that Kafka 4.0 has written in place of a hash."""
+    """Build the tombstone for the partition metadata record, which Kafka 4.0 wrote instead of a metadata hash."""
     return CoordinatorRecord(g.ConsumerGroupPartitionMetadataKey(group_id=group_id), None)
 
 
 def member_tombstones(group_id: str, member_id: str) -> Iterator[CoordinatorRecord]:
-    """Kafka accepts them in this order only."""
+    """Yield the tombstones that delete a member, in the only order that Kafka accepts."""
     yield CoordinatorRecord(g.ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(g.ConsumerGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(g.ConsumerGroupMemberMetadataKey(group_id=group_id, member_id=member_id), None)
 
 
 def group_tombstones(group_id: str, member_ids: Iterable[str], patterns: Iterable[str]) -> Iterator[CoordinatorRecord]:
-    """Delete a group. Kafka accepts them in this order only."""
+    """Yield the tombstones that delete a group, in the only order that Kafka accepts."""
     members = list(member_ids)
     for member_id in members:
         yield CoordinatorRecord(g.ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id), None)

@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 
 
 class Downgrade:
-    """The downgrades of one shard."""
+    """Converts one shard's consumer groups to classic groups."""
 
     def __init__(
         self, groups: Groups, rebalance: ClassicRebalance, topics: GroupTopics, settings: GroupSettings, clock: Clock
@@ -35,7 +35,10 @@ class Downgrade:
         self._settings, self._clock = settings, clock
 
     def is_due(self, group: ConsumerGroup, without: Collection[ConsumerMember], joining: int = 0) -> bool:
-        """Whether the group can be classic `without` some members. `joining`: new ones with the classic protocol."""
+        """Return whether the group should be downgraded once the members in `without` are gone.
+
+        `joining` is the number of classic members about to join.
+        """
         gone = {member.member_id for member in without}
         count = len(group.members) - sum(member_id in group.members for member_id in gone) + joining
         return (
@@ -52,7 +55,10 @@ class Downgrade:
         joining: ConsumerMember | None = None,
         needs_rebalance: bool = True,
     ) -> None:
-        """Replace the group. `joining` takes the place of the one member in `without`, and has its target."""
+        """Replace the group with a classic group that lacks the members in `without`.
+
+        If `joining` is given, it replaces the single member in `without` and inherits its target assignment.
+        """
         gone = {member.member_id for member in without}
         targets = dict(group.targets)
         members = [member for member in group.members.values() if member.member_id not in gone]
@@ -91,14 +97,14 @@ class Downgrade:
             if member.classic is not None
         }
         changes.records.append(group_record(new, assignments))
-        # The record has one protocol of each member only.
+        # The record stores only the selected protocol, so a follow-up command restores each member's full list.
         follow_up = partial(self._begin, group.group_id, new.generation_id, protocols, needs_rebalance)
         changes.set_timer(("downgrade", group.group_id), 0, follow_up)
 
     def _begin(
         self, group_id: str, generation: int, protocols: Mapping[str, Mapping[str, bytes]], needs_rebalance: bool
     ) -> Decision[None, Entry]:
-        """Start the sessions of the classic group, and its rebalance."""
+        """Restore the members' protocols, start their sessions, and rebalance the new classic group if needed."""
         changes = Changes()
         group = classic_group(self._groups, group_id)
         if group is None or group.generation_id != generation:

@@ -1,4 +1,4 @@
-"""Subscriptions and assignments in the form of the classic protocol, for members that still use it."""
+"""Decodes and encodes the subscriptions and assignments that the classic protocol embeds as bytes."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _VERSION_MAX: Final = 3
 
 
 class OwnedPartitions(NamedTuple):
-    """An `OwnedTopic`."""
+    """An `OwnedTopic` built from a classic member's subscription."""
 
     topic_id: bytes
     partitions: Collection[int]
 
 
 def _version(data: bytes) -> int:
-    """The version in front of the data. Later ones begin with the fields of the last known one."""
+    """Read the version prefix, capped at the latest known version. Newer versions only append fields."""
     version = int.from_bytes(data[:2], "big", signed=True)
     if len(data) < 2 or version < 0:
         raise ProtocolError(f"version {version} of a consumer's metadata")
@@ -32,19 +32,19 @@ def _version(data: bytes) -> int:
 
 
 def subscription(metadata: bytes) -> ConsumerProtocolSubscription:
-    """Raises ProtocolError."""
+    """Decode a member's subscription. Raises ProtocolError if it is malformed."""
     return ConsumerProtocolSubscription.decode(metadata[2:], _version(metadata))
 
 
 def assignment(data: bytes) -> ConsumerProtocolAssignment:
-    """Raises ProtocolError. Members without an assignment have empty data."""
+    """Decode a member's assignment. Empty data means no partitions. Raises ProtocolError if it is malformed."""
     if not data:
         return ConsumerProtocolAssignment(assigned_partitions=[])
     return ConsumerProtocolAssignment.decode(data[2:], _version(data))
 
 
 def owned_partitions(metadata: ConsumerProtocolSubscription, topics: TopicsImage) -> list[OwnedPartitions]:
-    """What the member says it has, in topics that exist."""
+    """Return the partitions that the member reports as owned, omitting unknown topics."""
     return [
         OwnedPartitions(topics.by_name[owned.topic].topic_id, owned.partitions)
         for owned in metadata.owned_partitions
@@ -55,7 +55,7 @@ def owned_partitions(metadata: ConsumerProtocolSubscription, topics: TopicsImage
 def assignment_data(
     partitions: Mapping[bytes, Iterable[int]], classic: ClassicProtocol, protocol: str, topics: TopicsImage
 ) -> bytes:
-    """An assignment for a member, in the version of its subscription."""
+    """Encode an assignment in the same version as the member's subscription."""
     metadata = dict(classic.protocols).get(protocol, b"\0\0")
     version = _version(metadata)
     value = ConsumerProtocolAssignment(

@@ -1,4 +1,4 @@
-"""Checks of ConsumerGroupHeartbeat, with Kafka's messages: some clients show them."""
+"""Validates ConsumerGroupHeartbeat requests. The error messages are Kafka's, because some clients show them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MEMBER_IDS_SINCE: Final = 1  # KIP-1082
 
 
 def check_request(api_version: int, request: ConsumerGroupHeartbeatRequest, settings: ConsumerSettings) -> None:
-    """What can be checked without the group. Raises KafkaError."""
+    """Run the checks that do not need the group's state. Raises KafkaError if one fails."""
     epoch = request.member_epoch
     if api_version >= _MEMBER_IDS_SINCE or epoch > 0 or epoch == LEAVES:
         require(request.member_id.strip(), "MemberId can't be empty.")
@@ -44,7 +44,7 @@ def check_request(api_version: int, request: ConsumerGroupHeartbeatRequest, sett
 
 
 def check_size(group: ConsumerGroup, member_id: str, instance_id: str | None, size_max: int) -> None:
-    """Whether the group has room for the member. Raises GROUP_MAX_SIZE_REACHED."""
+    """Raise GROUP_MAX_SIZE_REACHED if the member is new and the group is full."""
     if instance_id in group.static_members or member_id in group.members or len(group.members) < size_max:
         return
     message = f"The consumer group has reached its maximum capacity of {size_max} members."
@@ -52,7 +52,7 @@ def check_size(group: ConsumerGroup, member_id: str, instance_id: str | None, si
 
 
 def check_epoch(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
-    """Raises FENCED_MEMBER_EPOCH."""
+    """Raise FENCED_MEMBER_EPOCH if the request's epoch is wrong, unless the member merely missed a response."""
     if request.member_epoch != member.epoch:
         has_lost_response = owns_only(request.topic_partitions, member.assigned)
         member_checks.check_epoch("consumer", member, request.member_epoch, has_lost_response)

@@ -21,14 +21,14 @@ _TIMERS: Final = ("rebalance", "classic join", "classic sync")
 
 
 class MemberRemoval(Sessions[ConsumerGroup]):
-    """Deadlines and removals of one shard."""
+    """Tracks member deadlines and removes members, for one shard."""
 
     def __init__(self, groups: Groups, topics: GroupTopics, downgrade: Downgrade, events: GroupEvents) -> None:
         super().__init__(ConsumerGroup, groups, events, lambda changes, group, one: self.remove(changes, group, [one]))
         self._topics, self._downgrade = topics, downgrade
 
     def remove(self, changes: Changes, group: ConsumerGroup, members: Sequence[ConsumerMember]) -> None:
-        """Delete members. The others get their partitions with the next heartbeat."""
+        """Remove members. Their partitions are reassigned on the next heartbeat of a remaining member."""
         if not members:
             return
         group_id = group.group_id
@@ -52,7 +52,7 @@ class MemberRemoval(Sessions[ConsumerGroup]):
     def unused_patterns(
         self, group: ConsumerGroup, after: Subscriptions, patterns: Iterable[str | None]
     ) -> Iterable[Entry]:
-        """Tombstones for the patterns that no member has any more. `after` forgets them, too."""
+        """Yield tombstones for the `patterns` that no member uses any more, and remove them from `after`."""
         for pattern in dict.fromkeys(patterns):
             if pattern and pattern not in after.patterns:
                 after.resolve(pattern, None)

@@ -1,4 +1,4 @@
-"""Finds the topics for subscriptions by pattern. Members do not wait for it: a later heartbeat has the partitions."""
+"""Resolves regex subscriptions to topics in the background. A later heartbeat delivers the partitions."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ log = logging.getLogger(__name__)
 
 
 class PatternChange(Enum):
-    """What a heartbeat has changed about the pattern of its member."""
+    """How a heartbeat has changed its member's subscription regex."""
 
     NONE = 0
     UNRESOLVED = 1
-    """Its topics are not known yet."""
+    """The topics that match the new regex are not known yet."""
     RESOLVED = 2
 
 
 class PatternRefresh:
-    """The patterns of the groups of one shard."""
+    """Keeps the resolved regexes of one shard's groups up to date."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class PatternRefresh:
         self._running: set[str] = set()
 
     def change(self, changes: Changes, group: ConsumerGroup, old: ConsumerMember, new: ConsumerMember) -> PatternChange:
-        """What a heartbeat changes."""
+        """Classify the change of a member's regex, and delete the old regex if no other member uses it."""
         if old.pattern == new.pattern:
             return PatternChange.NONE
         subscriptions = group.subscriptions
@@ -71,7 +71,7 @@ class PatternRefresh:
     def refresh(
         self, changes: Changes, context: RequestContext, group: ConsumerGroup, old: ConsumerMember, new: ConsumerMember
     ) -> None:
-        """Resolve all patterns of the group if one is new, topics have been created, or it is long ago."""
+        """Start resolving the group's regexes if one is new, topics were created, or the refresh interval is over."""
         subscriptions, group_id = group.subscriptions, group.group_id
         if not new.pattern and not subscriptions.patterns:
             return
@@ -130,7 +130,7 @@ class PatternRefresh:
 
 
 class _Search:
-    """Goes over the names of all topics in short steps."""
+    """Matches all topic names against regexes, in short time slices."""
 
     def __init__(self, topics: GroupTopics, patterns: Collection[str], started_ms: int) -> None:
         image = topics.image
@@ -139,7 +139,7 @@ class _Search:
         self._work = self._search(list(image.topics.by_name))
 
     def continue_for(self, clock: Clock, duration_ms: float) -> bool:
-        """Returns whether all names are done."""
+        """Search for at most `duration_ms`. Return whether the search is complete."""
         end_ms = clock.monotonic_ms() + duration_ms
         return all(clock.monotonic_ms() < end_ms for _ in self._work)
 
@@ -147,7 +147,7 @@ class _Search:
         for text, found in self.found.items():
             try:
                 pattern = yield from compile_pattern(text)
-            except PatternError as error:  # from a log of Kafka, which accepts larger ones
+            except PatternError as error:  # from a log written by Kafka, which accepts larger regexes
                 log.error("subscription %r matches no topic: %s", text, error.message)
                 continue
             for name in names:
@@ -156,7 +156,7 @@ class _Search:
 
 
 def pattern_error(pattern: str) -> Work[KafkaError | None]:
-    """INVALID_REGULAR_EXPRESSION, if members cannot subscribe with the pattern."""
+    """Return an INVALID_REGULAR_EXPRESSION error if `pattern` does not compile, otherwise None."""
     try:
         yield from compile_pattern(pattern)
     except PatternError as error:

@@ -1,4 +1,4 @@
-"""Moves a member towards its target assignment: it gives up partitions first, then gets those that are free."""
+"""Moves a member towards its target assignment: it first revokes partitions, then takes those that are free."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from klamm.tuples import NamedTuple
 
 
 class Target(NamedTuple):
-    """`epoch` is the group epoch for which `assignment` was computed."""
+    """A member's target assignment, and the group epoch for which it was computed."""
 
     epoch: int
     assignment: Assignment
@@ -33,11 +33,12 @@ def reconciled(
     is_taken: Callable[[bytes, int], bool],
     has_new_topics: bool,
 ) -> ConsumerMember:
-    """The next state of the member, or the same if it cannot go on.
+    """Return the member's next state, or the unchanged member if it cannot make progress.
 
-    `topic_ids`: the topics that it is subscribed to; `owned`: the partitions that it says it has; `is_taken`: whether a
-    member has a partition; `has_new_topics`: whether this request has changed the subscription. Raises
-    FENCED_MEMBER_EPOCH if the state is of a later release.
+    `topic_ids` are the member's subscribed topics, and `owned` are the partitions that it reports. `is_taken` tells
+    whether any member owns a partition. `has_new_topics` is true if this request changed the subscription.
+
+    Raises FENCED_MEMBER_EPOCH if a newer release wrote a member state that this one does not know.
     """
     match member.state:
         case MemberState.STABLE if member.epoch == target.epoch:
@@ -90,7 +91,7 @@ def _put(table: dict[bytes, dict[int, int]], topic_id: bytes, partitions: dict[i
 def _without_unsubscribed(
     member: ConsumerMember, topic_ids: Set[bytes], owned: Sequence[OwnedTopic] | None
 ) -> ConsumerMember:
-    """Take away the topics that the member no longer reads, before there is a new target."""
+    """Revoke the partitions of unsubscribed topics without waiting for a new target assignment."""
     dropped = {topic_id: epochs for topic_id, epochs in member.assigned.items() if topic_id not in topic_ids}
     if not dropped:
         return member

@@ -1,4 +1,4 @@
-"""What the members of a consumer group are subscribed to, counted, with the topics of their patterns."""
+"""Counts the subscriptions of a consumer group's members, and holds the topics that their regexes match."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ class ResolvedPattern(NamedTuple):
 
 _NOTHING: Final[Counter[str]] = Counter()
 _UNRESOLVED: Final[dict[str, ResolvedPattern]] = {}
-"""What most groups have: neither patterns nor preferred assignors. Never changed."""
+"""Shared empty values that save memory, as most groups use no regex or preferred assignor. Never modified."""
 
 
 class Subscriptions:
-    """`names`, `patterns` and `assignors` have the number of members for each."""
+    """A group's subscriptions. `names`, `patterns` and `assignors` count the members that use each value."""
 
     def __init__(self, other: Subscriptions | None = None) -> None:
-        """A copy of `other`, to see the effect of changes that are not appended yet."""
+        """Start empty, or copy `other` in order to preview changes that are not appended yet."""
         self.member_count: int = 0 if other is None else other.member_count
         self.names: Counter[str] = Counter(None if other is None else other.names)
         self.patterns: Counter[str] = _NOTHING if other is None else _copy(other.patterns)
@@ -35,7 +35,7 @@ class Subscriptions:
         self.resolved: dict[str, ResolvedPattern] = _UNRESOLVED if other is None else dict(other.resolved)
 
     def replace(self, old: ConsumerMember | None, new: ConsumerMember | None) -> None:
-        """A member has changed; None if it was not there before, or is gone."""
+        """Update the counts for a changed member. `old` is None for a join, and `new` is None for a removal."""
         for member, change in ((old, -1), (new, 1)):
             if member is not None:
                 self.member_count += change
@@ -49,7 +49,7 @@ class Subscriptions:
                     _add(self.assignors, member.assignor, change)
 
     def resolve(self, pattern: str, resolved: ResolvedPattern | None) -> None:
-        """The topics of a pattern are known, or with None no longer needed."""
+        """Store the topics that match `pattern`, or forget the pattern if `resolved` is None."""
         if self.resolved is _UNRESOLVED:
             self.resolved = {}
         self.resolved.pop(pattern, None)
@@ -58,21 +58,21 @@ class Subscriptions:
 
     @property
     def topics(self) -> set[str]:
-        """All topics that a member reads, whether they exist or not."""
+        """All subscribed topic names, including topics that do not exist."""
         return {*self.names, *(name for resolved in self.resolved.values() for name in resolved.topics)}
 
     def reads(self, topic: str) -> bool:
         return topic in self.names or any(topic in resolved.topics for resolved in self.resolved.values())
 
     def topics_of(self, member: ConsumerMember) -> frozenset[str]:
-        """The topics of one member. A pattern that is not resolved yet matches none."""
+        """Return the topics that a member subscribes to. An unresolved regex matches nothing."""
         if not member.pattern or member.pattern not in self.resolved:
             return member.topics
         return member.topics | self.resolved[member.pattern].topics
 
     @property
     def is_homogeneous(self) -> bool:
-        """Whether all members are known to read the same topics. Kafka does not compare the topics of patterns."""
+        """Whether all members are known to subscribe to the same topics. As in Kafka, different regexes differ."""
         if not self.patterns:
             return all(self.names[name] == self.member_count for name in self.topics)
         if next(iter(self.patterns.values())) != self.member_count or self.names:
@@ -81,10 +81,10 @@ class Subscriptions:
         return all(count == 1 for count in found.values())
 
     def preferred_assignor(self, default: str) -> str:
-        """The one that most members prefer."""
+        """Return the assignor that most members prefer, or `default` if no member names one."""
         if not self.assignors:
             return default
-        # Of several with the same count Kafka takes the first in the order of a Java `HashMap`.
+        # Kafka breaks ties by the iteration order of a Java `HashMap`.
         return min(self.assignors, key=lambda name: (-self.assignors[name], java_bucket(name)))
 
 
@@ -93,7 +93,7 @@ def _copy(counts: Counter[str]) -> Counter[str]:
 
 
 def _own(counts: Counter[str]) -> Counter[str]:
-    """One that can be changed."""
+    """Return a counter that is safe to modify: `counts` itself, unless it is the shared empty one."""
     return Counter() if counts is _NOTHING else counts
 
 

@@ -18,7 +18,7 @@ NO_PARTITIONS: Final[Assignment] = {}
 
 
 class NewTargets(NamedTuple):
-    """The targets that have changed, and the one of the member for which they were computed."""
+    """The target assignments that changed, and (`own`) the target of the member that triggered the computation."""
 
     changed: Mapping[str, Assignment]
     own: Assignment
@@ -27,7 +27,7 @@ class NewTargets(NamedTuple):
 def compute_targets(
     group: ConsumerGroup, member: ConsumerMember, subscriptions: Subscriptions, assignor: str, topics: GroupTopics
 ) -> NewTargets:
-    """Assign the partitions to all members. `member` is new or changed, and `subscriptions` include it."""
+    """Run the assignor for the whole group. `member` is new or updated, and `subscriptions` already include it."""
     replaced = group.static_member(member.instance_id)
     targets = dict(group.targets)
     members = dict(group.members)

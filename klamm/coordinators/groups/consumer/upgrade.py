@@ -1,6 +1,6 @@
-"""A classic group becomes a consumer group when the first member with the consumer protocol joins it.
+"""Converts a classic group to a consumer group when the first member with the consumer protocol joins.
 
-Its members go on with the classic protocol (`classic_members.py`) until their clients are replaced.
+The existing members keep using the classic protocol (`classic_members.py`) until their clients are upgraded.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ log = logging.getLogger(__name__)
 
 
 class Upgrade:
-    """The upgrades of one shard."""
+    """Converts one shard's classic groups to consumer groups."""
 
     def __init__(self, topics: GroupTopics, settings: ConsumerSettings, removal: MemberRemoval) -> None:
         self._topics, self._settings, self._removal = topics, settings, removal
 
     def replace(self, changes: Changes, group: Group) -> ConsumerGroup:
-        """The consumer group that takes the place of `group`. Raises GROUP_ID_NOT_FOUND if it cannot be replaced."""
+        """Return the consumer group that replaces `group`. Raises GROUP_ID_NOT_FOUND if it cannot be converted."""
         if not isinstance(group, ClassicGroup):
             raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group.group_id} is not a consumer group.")
         new = ConsumerGroup(group.group_id)
@@ -61,7 +61,7 @@ class Upgrade:
             raise _refused(group, "the embedded consumer protocol is malformed") from None
 
     def _member(self, group: ClassicGroup, member: ClassicMember) -> ConsumerMember:
-        """The member with the partitions that it has now. Raises ProtocolError."""
+        """Convert a classic member, keeping its partitions. Raises ProtocolError if its metadata is malformed."""
         protocol = group.protocol_name or next(iter(member.protocols))
         subscription = embedded.subscription(member.metadata(protocol))
         assignment = embedded.assignment(member.assignment)
@@ -104,7 +104,7 @@ class Upgrade:
             yield records.current_record(group_id, member)
 
     def _end(self, changes: Changes, group: ClassicGroup) -> None:
-        """Members that wait for a rebalance have to join the new group."""
+        """Stop the classic group's rebalance, tell waiting members to rejoin, and restart the sessions."""
         for phase in ("join", "sync"):
             changes.cancel_timer((phase, group.group_id), if_appended=True)
         for member in group.members.values():

@@ -1,4 +1,4 @@
-"""Groups of every type commit their offsets here.
+"""Committed offsets, for all group types.
 
 Begin with `offset_commands.py`.
 """

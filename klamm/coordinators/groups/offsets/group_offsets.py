@@ -1,4 +1,4 @@
-"""A copy of one group's offsets, and the response to OffsetFetch, built from it in steps."""
+"""Takes a snapshot of a group's offsets, and builds the OffsetFetch response from it in steps."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PARTITIONS_PER_STEP: Final = 64
 
 
 class OffsetReader(NamedTuple):
-    """The member that reads the offsets of a group. Clients before version 9 send none."""
+    """The group and member in an OffsetFetch. Clients before version 9 send no member."""
 
     group_id: str
     member_id: str | None = None
@@ -30,7 +30,10 @@ class OffsetReader(NamedTuple):
 
 
 class GroupOffsets(NamedTuple):
-    """`unstable`: the partitions with an offset in an open transaction, if the request requires stable offsets."""
+    """A snapshot of a group's offsets, or an error.
+
+    If the request requires stable offsets, `unstable` holds the partitions that have an offset in an open transaction.
+    """
 
     topics: TopicOffsets
     unstable: Set[tuple[str, int]] = frozenset()
@@ -38,14 +41,14 @@ class GroupOffsets(NamedTuple):
 
 
 def copy_of(topics: TopicOffsets, names: Iterable[str] | None) -> TopicOffsets:
-    """A copy of the offsets in these topics (None: in all)."""
+    """Copy the offsets of the named topics, or of all topics if `names` is None."""
     if names is None:
         return {name: dict(partitions) for name, partitions in topics.items()}
     return {name: dict(topics[name]) for name in names if name in topics}
 
 
 def with_changes(topics: TopicOffsets, changes: Mapping[Key, CommittedOffset | None]) -> TopicOffsets:
-    """Replace offsets in `topics`, or remove them (None)."""
+    """Apply `changes` to `topics` in place and return it. A value of None removes the offset."""
     for key, offset in changes.items():
         if key is None:
             continue
@@ -60,7 +63,7 @@ def with_changes(topics: TopicOffsets, changes: Mapping[Key, CommittedOffset | N
 
 
 def fetched(request: FetchRequest, known: GroupOffsets) -> Work[FetchGroup]:
-    """The response for one group and the partitions in the request (null topics: all)."""
+    """Build one group's part of the OffsetFetch response. Null topics in the request mean all topics."""
     if known.error_code:
         return FetchGroup(group_id=request.group_id, topics=[], error_code=known.error_code)
     requested: Iterable[tuple[str, bytes, Iterable[int]]]
@@ -76,7 +79,7 @@ def fetched(request: FetchRequest, known: GroupOffsets) -> Work[FetchGroup]:
             if (name, index) in known.unstable:
                 partitions.append(no_offset(index, errors.UNSTABLE_OFFSET_COMMIT))
             elif offset is None or not has_topic_id(offset, topic_id):
-                partitions.append(no_offset(index))  # another id is that of a deleted topic with the same name
+                partitions.append(no_offset(index))  # a different id belongs to a deleted topic of this name
             else:
                 partitions.append(_committed(index, offset))
             count += 1
@@ -97,7 +100,7 @@ def _committed(index: int, offset: CommittedOffset) -> FetchPartition:
 
 
 def no_offset(index: int, code: int = errors.NONE) -> FetchPartition:
-    """The result for a partition without a committed offset."""
+    """Build the response entry for a partition without a committed offset."""
     return FetchPartition(
         partition_index=index, committed_offset=-1, committed_leader_epoch=-1, metadata="", error_code=code
     )

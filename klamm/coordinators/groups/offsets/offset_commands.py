@@ -1,6 +1,6 @@
-"""OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete and the expiry of offsets, for the groups of one shard.
+"""OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete and offset expiry, for the groups of one shard.
 
-Requests have both names and ids of topics; the handlers have checked that these exist.
+The request handlers have already filled in topic names and ids, and checked that the topics exist.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _NEW_ERRORS_IN_TRANSACTIONS_SINCE = 6  # TxnOffsetCommit: GROUP_ID_NOT_FOUND, ST
 
 
 class OffsetCommands:
-    """The commands on offsets, for groups of every type. Only records change `groups` and `offsets`."""
+    """The offset commands for all group types. They modify `groups` and `offsets` only through records."""
 
     def __init__(
         self, groups: Groups, offsets: OffsetTable, uncommitted: Uncommitted, settings: GroupSettings, clock: KafkaClock
@@ -86,7 +86,10 @@ class OffsetCommands:
     def latest_offsets(
         self, reader: OffsetReader, topics: Iterable[str] | None, require_stable: bool
     ) -> Decision[GroupOffsets, Entry]:
-        """The latest offsets (of all topics: None), for a response that waits for their commit. Raises KafkaError."""
+        """Return the latest offsets, including uncommitted writes. The response waits until those are committed.
+
+        If `topics` is None, all topics are included. Raises KafkaError if the group rejects the reader.
+        """
         unstable = self._offsets.pending(reader.group_id) if require_stable else frozenset()
         group = self._groups.get(reader.group_id)
         if group is None:
@@ -95,7 +98,7 @@ class OffsetCommands:
         return Decision(GroupOffsets(copy_of(self._offsets.topics(reader.group_id), topics), unstable))
 
     def committed_offsets(self, reader: OffsetReader, topics: Iterable[str] | None) -> GroupOffsets:
-        """The offsets that are committed. Raises KafkaError."""
+        """Return the offsets as of the high watermark. Raises KafkaError if the group rejects the reader."""
         before = self._uncommitted.before(reader.group_id)
         group: Group | None = before.get(None, self._groups.get(reader.group_id))
         if group is None:
@@ -134,15 +137,16 @@ class OffsetCommands:
         return self._offsets.get(group_id, topic, index) is not None or self._offsets.is_pending(group_id, topic, index)
 
     def tombstones(self, group_id: str) -> Iterator[CoordinatorRecord]:
-        """Tombstones for all offsets of a group."""
+        """Yield tombstones for all offsets of a group."""
         for topic, partition in self._offsets.partitions(group_id):
             yield offset_tombstone(group_id, topic, partition)
 
-    # Deletions without a request. These iterate over tombstones, with None for a step without one. The caller may pause
-    # at any item once it has applied all before it: each depends on the state of the group at that moment.
+    # Background deletions. These generators yield tombstones, or None for a step that produces no record. The caller
+    # may pause after any item once it has applied the earlier ones, because each item is based on the state at that
+    # moment.
 
     def of_deleted_topics(self, ids: Mapping[str, Set[bytes]]) -> Iterator[CoordinatorRecord | None]:
-        """Tombstones for all offsets in deleted topics, given as name -> possible ids."""
+        """Yield tombstones for the offsets of deleted topics. `ids` maps each topic name to its possible ids."""
         for group_id in sorted(self._offsets.groups()):
             yield None
             for name in self._offsets.topic_names(group_id):
@@ -151,7 +155,7 @@ class OffsetCommands:
                         yield offset_tombstone(group_id, name, index)
 
     def expired(self) -> Iterator[CoordinatorRecord | None]:
-        """Tombstones for expired offsets, and for empty groups without any other."""
+        """Yield tombstones for expired offsets, and for empty groups that have no offsets left."""
         for group_id in list(self._groups):
             yield None
             group = self._groups.get(group_id)
@@ -168,7 +172,7 @@ class OffsetCommands:
                 yield from group.tombstones()
 
     def _is_unused(self, group: Group, deleted: Mapping[tuple[str, int], CommittedOffset]) -> bool:
-        """Whether the group is empty, with no offsets but those `deleted`, whose tombstones may not be applied yet."""
+        """Return whether the group is empty and has no offsets except `deleted`, whose tombstones may be pending."""
         if self._groups.get(group.group_id) is not group or not group.is_empty:
             return False
         topics = self._offsets.topics(group.group_id)

@@ -1,6 +1,6 @@
-"""The offsets of all groups of one shard: committed ones, and pending ones of open transactions.
+"""The offsets of one shard's groups, both committed and pending in open transactions.
 
-Only applied records change them. The marker of a transaction commits or drops its pending offsets.
+Offsets change only by applying records. A transaction marker commits or drops the transaction's pending offsets.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
 
 class CommittedOffset(NamedTuple):
-    """`expire_timestamp_ms` is -1 unless the commit had a retention time of its own (OffsetCommit 2 to 4).
+    """A group's offset for one partition.
 
-    `order` rises with the position of the record in the log.
+    `expire_timestamp_ms` is -1 unless the commit specified a retention time (OffsetCommit versions 2 to 4). `order`
+    increases with the record's position in the log.
     """
 
     offset: int
@@ -68,9 +69,9 @@ class OffsetTable:
         table.setdefault(group, {}).setdefault(topic, {})[partition] = offset
 
     def end_transaction(self, producer_id: int, commit: bool, uncommitted: Uncommitted | None = None) -> None:
-        """Apply the marker of a transaction. Of two offsets the later one in the log counts, as with compaction.
+        """Apply a transaction marker. As in compaction, the offset that is later in the log wins.
 
-        `uncommitted` keeps the replaced offsets until the marker is committed.
+        `uncommitted` remembers the replaced offsets until the marker is committed.
         """
         pending = self._pending.pop(producer_id, None)
         if pending is None or not commit:
@@ -88,29 +89,29 @@ class OffsetTable:
         return self._committed.get(group, _NO_OFFSETS).get(topic, {}).get(partition)
 
     def topics(self, group: str) -> TopicOffsets:
-        """The committed offsets of one group. Must not be changed."""
+        """Return a group's committed offsets. The caller must not modify the result."""
         return self._committed.get(group, _NO_OFFSETS)
 
     def groups(self) -> set[str]:
-        """The groups with committed or pending offsets."""
+        """Return the ids of the groups that have committed or pending offsets."""
         return {*self._committed, *(group for pending in self._pending.values() for group in pending)}
 
     def is_pending(self, group: str, topic: str, partition: int) -> bool:
-        """Whether an open transaction has written an offset for the partition."""
+        """Return whether an open transaction has written an offset for the partition."""
         return any(partition in pending.get(group, _NO_OFFSETS).get(topic, {}) for pending in self._pending.values())
 
     def has_pending(self, group: str) -> bool:
         return any(group in pending for pending in self._pending.values())
 
     def pending(self, group: str) -> Set[tuple[str, int]]:
-        """The topics and partitions for which open transactions have written offsets."""
+        """Return the (topic, partition) pairs for which open transactions have written offsets."""
         if not self._pending:
             return frozenset()
         found = [pending.get(group, _NO_OFFSETS) for pending in self._pending.values()]
         return {(topic, index) for topics in found for topic, partitions in topics.items() for index in partitions}
 
     def partitions(self, group: str) -> Iterator[tuple[str, int]]:
-        """Every topic and partition that has an offset in `group`, committed first, then pending only."""
+        """Yield each (topic, partition) that has an offset in `group`: committed ones first, then pending ones."""
         for topic, partitions in self.topics(group).items():
             for partition in partitions:
                 yield topic, partition
@@ -123,14 +124,14 @@ class OffsetTable:
                         yield topic, partition
 
     def topic_names(self, group: str) -> list[str]:
-        """The topics with an offset in `group`, committed or pending."""
+        """Return the topics for which `group` has a committed or pending offset."""
         if not self._pending:
             return list(self.topics(group))
         tables = (self._committed, *self._pending.values())
         return list(dict.fromkeys(topic for table in tables for topic in table.get(group, _NO_OFFSETS)))
 
     def partitions_of(self, group: str, topic: str, topic_ids: Set[bytes]) -> list[int]:
-        """The partitions of a topic with an offset in `group`, committed or pending, for one of the ids."""
+        """Return the partitions of `topic` whose committed or pending offset in `group` has one of `topic_ids`."""
         found: dict[int, None] = {}
         for table in (self._committed, *self._pending.values()):
             for index, offset in table.get(group, _NO_OFFSETS).get(topic, {}).items():
@@ -139,7 +140,7 @@ class OffsetTable:
         return list(found)
 
     def contents(self) -> dict[tuple[str, str, int], tuple[int, int, str, int, int, bytes]]:
-        """All committed offsets without their order, to compare two tables."""
+        """Return all committed offsets without their `order` field, for comparing two tables."""
         return {
             (group, topic, partition): offset[:6]
             for group, topics in self._committed.items()
@@ -149,7 +150,7 @@ class OffsetTable:
 
 
 def _remove(table: dict[str, TopicOffsets], group: str, topic: str, partition: int) -> None:
-    """Remove one offset, and tables that are empty then."""
+    """Remove one offset, and any nested dicts that become empty."""
     topics = table.get(group)
     partitions = None if topics is None else topics.get(topic)
     if topics is None or partitions is None or partitions.pop(partition, None) is None:
@@ -161,5 +162,5 @@ def _remove(table: dict[str, TopicOffsets], group: str, topic: str, partition: i
 
 
 def has_topic_id(offset: CommittedOffset, topic_id: bytes) -> bool:
-    """Whether the offset belongs to that topic. A missing id matches all."""
+    """Return whether the offset belongs to the topic with this id. A zero id on either side matches."""
     return ZERO_UUID in (offset.topic_id, topic_id) or offset.topic_id == topic_id

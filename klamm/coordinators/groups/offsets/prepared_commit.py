@@ -1,6 +1,6 @@
-"""Builds the records and the response of an OffsetCommit before the command runs, those of a large one in steps.
+"""Builds an OffsetCommit's records and response ahead of the command, in steps if the request is large.
 
-A commit is one step, as it is atomic. It should take little time, however many offsets it has.
+The commit itself is atomic and so runs in a single step, which must stay short however many offsets there are.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _INT64_MAX: Final = (1 << 63) - 1
 
 
 class PreparedCommit:
-    """The topics of the request must have their names, and their ids if these are known.
+    """The records of an OffsetCommit, and the `response` to send if the group accepts it.
 
-    `response` is the one for a commit that the group accepts.
+    The request's topics must have their names set, and their ids if known.
     """
 
     __slots__ = ("_bytes_max", "_now_ms", "_request", "records", "response")
@@ -45,7 +45,7 @@ class PreparedCommit:
         return self
 
     def in_steps(self) -> Work[PreparedCommit]:
-        """Also encodes the records."""
+        """Build the response and encode the records, yielding to the event loop after every few partitions."""
         topics, count = [], 0
         for topic in self._request.topics:
             rows: list[CommitPartition] = []
@@ -62,7 +62,7 @@ class PreparedCommit:
         return self
 
     def _add(self, topic: _Topic, partitions: Iterable[_Topic.OffsetCommitRequestPartition]) -> list[CommitPartition]:
-        """Add the records of partitions; returns their rows of the response."""
+        """Add the records for `partitions`, and return their response entries."""
         request, now_ms = self._request, self._now_ms
         retention_ms = request.retention_time_ms
         expires_ms = -1 if retention_ms == _NO_RETENTION else min(now_ms + retention_ms, _INT64_MAX)
@@ -86,12 +86,12 @@ class PreparedCommit:
 
 
 def _utf16_length(text: str) -> int:
-    """The length in Java, which is what offset.metadata.max.bytes really limits."""
+    """Return Java's `String.length()`, which is what offset.metadata.max.bytes actually limits."""
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 
 def commit_error(request: OffsetCommitRequest, code: int) -> OffsetCommitResponse:
-    """The response to a commit that fails as a whole."""
+    """Build an OffsetCommit response in which every partition has the error `code`."""
     return OffsetCommitResponse(
         topics=[
             CommitTopic(

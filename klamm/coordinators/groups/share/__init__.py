@@ -1,4 +1,5 @@
-"""The members of a share group (KIP-932) read the same partitions together. This is the group's part of it.
+"""Membership and assignment of share groups (KIP-932), whose members consume the same partitions cooperatively.
 
-Begin with `share_heartbeat.py`. `server/shares/` delivers the records, and `coordinators/shares/` stores their state.
+Begin with `share_heartbeat.py`. `server/shares/` delivers the records, and `coordinators/shares/` stores their delivery
+state.
 """

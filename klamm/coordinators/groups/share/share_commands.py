@@ -1,4 +1,4 @@
-"""The commands of one shard for share groups."""
+"""Assembles the objects that serve one shard's share groups."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class ShareCommands:
-    """See `EpochCommands`."""
+    """The `EpochCommands` implementation for share groups."""
 
     group_class: type[EpochGroup[Any]] = ShareGroup
     group_key: type[Message] = ShareGroupMetadataKey

@@ -12,7 +12,7 @@ from klamm.kproto.messages.share_group_describe import Assignment, ShareGroupDes
 DescribedShareGroup: TypeAlias = ShareGroupDescribeResponse.DescribedGroup
 
 ASSIGNOR: Final = "simple"
-"""The only one that Kafka has, too."""
+"""The only share group assignor, as in Kafka."""
 
 
 class ShareDescription(Description[ShareGroup, DescribedShareGroup]):

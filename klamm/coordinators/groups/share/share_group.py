@@ -1,6 +1,6 @@
-"""A share group: its members read partitions together, and the share coordinator keeps what they have read.
+"""A share group: its members, their assignments, and which partitions the share coordinator has initialized.
 
-All of it is in the log. Only `apply` changes it.
+This state is persisted in the log, and only `apply` changes it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ from klamm.metadata.image.topics import TopicsImage
 
 
 class ShareGroup(EpochGroup[ShareMember]):
-    """One group. A command that creates it works on an object that is dropped; the records create another."""
+    """A share group (KIP-932).
+
+    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    """
 
     type_name = "share"
     expires = False
@@ -37,14 +40,13 @@ class ShareGroup(EpochGroup[ShareMember]):
         super().__init__(group_id)
         self.targets: dict[str, Assignment] = {}
         self.topic_counts: Counter[str] = Counter()
-        """The number of members that read a topic."""
+        """The number of subscribers of each topic."""
         self.partitions = SharePartitions()
         self._has_unassigned: bool | None = None
 
     # Records
 
     def apply(self, key: Any, value: Any) -> None:
-        """Apply a record of the group, but not its last tombstone: that removes the group."""
         if not isinstance(key, s.ShareGroupCurrentMemberAssignmentKey):
             self._has_unassigned = None
         match key:
@@ -79,7 +81,7 @@ class ShareGroup(EpochGroup[ShareMember]):
     # Queries
 
     def counts_with(self, old: ShareMember | None, new: ShareMember | None) -> Counter[str]:
-        """`topic_counts` once a member has changed; None if it was not there before, or is gone."""
+        """Return `topic_counts` after a member change. `old` is None for a join, and `new` is None for a removal."""
         old_topics = frozenset[str]() if old is None else old.topics
         new_topics = frozenset[str]() if new is None else new.topics
         if old_topics == new_topics:
@@ -90,7 +92,7 @@ class ShareGroup(EpochGroup[ShareMember]):
         return +counts
 
     def has_unassigned(self, topics: TopicsImage) -> bool:
-        """Whether the targets lack partitions that have been initialized since."""
+        """Return whether partitions were initialized that the target assignment does not cover yet."""
         if self._has_unassigned is None:
             self._has_unassigned = bool(self.members) and any(
                 self._assigned(topic_id) != partitions
@@ -102,7 +104,7 @@ class ShareGroup(EpochGroup[ShareMember]):
     def _assigned(self, topic_id: bytes) -> frozenset[int]:
         return frozenset(index for target in self.targets.values() for index in target.get(topic_id, ()))
 
-    # The interface of all groups
+    # The `Group` interface
 
     @property
     def state_name(self) -> str:
@@ -115,7 +117,9 @@ class ShareGroup(EpochGroup[ShareMember]):
         raise self._no_offsets()
 
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """The group has no offsets, and Kafka responds as for a group that does not exist."""
+        """Accept OffsetFetch. Share groups have no offsets, so the response is that for an unknown group,
+        as in Kafka.
+        """
 
     def validate_offset_delete(self) -> None:
         raise self._no_offsets()

@@ -1,6 +1,7 @@
-"""Requests for share groups that need the share coordinator, too.
+"""Serves the share group requests that also involve the share coordinator.
 
-The group's log has what is requested there before it is sent, so that another coordinator of the group can go on.
+Each operation is written to the group's log before it is sent to the share coordinator, so that a new group coordinator
+can finish it after a failover.
 """
 
 from __future__ import annotations
@@ -41,19 +42,19 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 Failures: TypeAlias = Mapping[tuple[bytes, int], Any]
-"""Topic id and partition -> the result of the share coordinator, with an error."""
+"""Maps (topic id, partition) to the share coordinator's result, for the partitions that failed."""
 
 _InitializedTopic = InitializeShareGroupStateRequest.InitializeStateData
 _DeletedTopic = DeleteShareGroupStateRequest.DeleteStateData
 
 
 class ShareStates(Protocol):
-    """The share coordinators of the cluster."""
+    """A client for the cluster's share coordinators."""
 
     def send(self, request: Any, is_needed: Callable[[SharePartitionKey], bool] = ..., /) -> Reply[Any]:
-        """`request` is one of the APIs 83 to 87. Resolves with its response; every partition has a row.
+        """Send a share state request (API keys 83 to 87). The reply's response has an entry for every partition.
 
-        It is not repeated for partitions that are not needed any more.
+        Retries leave out the partitions for which `is_needed` returns False.
         """
         ...
 
@@ -64,11 +65,14 @@ class ShareGroups:
     def __init__(
         self, runtime: CoordinatorRuntime[GroupShard], heartbeats: Heartbeats, states: Callable[[], ShareStates]
     ) -> None:
-        """`states` is called when a share group needs it."""
+        """`states` returns the share coordinator client, and is only called when that is needed."""
         self._runtime, self._heartbeats, self._states = runtime, heartbeats, states
         self._initializing: dict[SharePartitionKey, InitializeShareGroupStateRequest] = {}
-        """The newest request for each partition. Earlier ones count no more: if one was repeated after members have
-        begun to read, it would reset what they have acknowledged."""
+        """The latest initialization request for each partition.
+
+        Older requests must not be retried, because a retry after members have started consuming would reset their
+        acknowledgements.
+        """
         self._new: set[SharePartitionKey] = set()
         """Partitions of topics that are new to their group, until they are initialized."""
 
@@ -77,7 +81,7 @@ class ShareGroups:
     def heartbeat(
         self, context: RequestContext, request: ShareGroupHeartbeatRequest
     ) -> ShareGroupHeartbeatResponse | Reply[ShareGroupHeartbeatResponse]:
-        """ShareGroupHeartbeat. New partitions are initialized after the response."""
+        """Serve ShareGroupHeartbeat. New partitions are initialized in the background."""
         try:
             check_request(request)
         except KafkaError as error:
@@ -98,7 +102,10 @@ class ShareGroups:
         )
 
     def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
-        """A repeated request has the start offsets of the first one, although the group knows the topic by then."""
+        """Return the start offsets to initialize.
+
+        A retry must use -1 like the first attempt did, even though the topic is no longer new to the group by then.
+        """
         starts: dict[bytes, dict[int, int]] = {}
         for topic_id, found in offsets.items():
             for index, offset in found.items():
@@ -109,7 +116,7 @@ class ShareGroups:
         return starts
 
     def _initialize(self, group_id: str, offsets: Offsets, state_epoch: int) -> Reply[Failures]:
-        """Initialize the state of partitions. Resolves with the failures once the group has the result."""
+        """Initialize the partitions' share state. The reply resolves to the failures once the outcome is recorded."""
         request = InitializeShareGroupStateRequest(
             group_id=group_id,
             topics=[
@@ -155,7 +162,10 @@ class ShareGroups:
         return self._states().send(request, is_needed).map(settle)
 
     def _record(self, group_id: str, command: Callable[[GroupShard], Decision[None, Entry]]) -> None:
-        """Record what the share coordinator has done. If another broker has the group by now, it requests it again."""
+        """Record a share coordinator result in the group's log.
+
+        If that fails, the next coordinator repeats the request.
+        """
         try:
             self._runtime.run(group_id, command)
         except KafkaError as error:
@@ -164,11 +174,11 @@ class ShareGroups:
     # Offsets
 
     def initialized(self, group_id: str) -> ByTopic:
-        """The partitions with a start offset. Raises KafkaError if this broker does not coordinate the group."""
+        """Return the group's initialized partitions. Raises KafkaError if this broker is not its coordinator."""
         return self._runtime.shard(group_id).shares.offsets.partitions(group_id)
 
     def alter_offsets(self, request: AlterShareGroupOffsetsRequest) -> Work[AlterShareGroupOffsetsResponse]:
-        """AlterShareGroupOffsets, for a group without members."""
+        """Serve AlterShareGroupOffsets. The group must be empty."""
         group_id = request.group_id
         response, offsets, state_epoch = yield from waited(
             self._runtime.execute(group_id, lambda shard: shard.shares.offsets.alter(request), alter_error)
@@ -183,7 +193,7 @@ class ShareGroups:
         return response
 
     def delete_offsets(self, request: DeleteShareGroupOffsetsRequest) -> Work[DeleteShareGroupOffsetsResponse]:
-        """DeleteShareGroupOffsets, for a group without members."""
+        """Serve DeleteShareGroupOffsets. The group must be empty."""
         group_id = request.group_id
         response, partitions, names = yield from waited(
             self._runtime.execute(group_id, lambda shard: shard.shares.offsets.begin_deleting(request), delete_error)
@@ -204,9 +214,9 @@ class ShareGroups:
         return response
 
     def delete_states(self, group_ids: Iterable[str]) -> Work[dict[str, int]]:
-        """Delete the state of the share groups among `group_ids`, before the groups themselves are deleted.
+        """Delete the share state of the share groups in `group_ids`, before the groups themselves are deleted.
 
-        Returns the error codes of those that must stay.
+        Return the error code of each group for which this failed. Those groups must not be deleted.
         """
         failed: dict[str, int] = {}
         for group_id in dict.fromkeys(group_ids):
@@ -217,7 +227,7 @@ class ShareGroups:
         return failed
 
     def _delete_all_state(self, group_id: str) -> Work[int]:
-        """Returns an error code."""
+        """Delete all share state of one group, and return an error code."""
         if not self._is_here(group_id):
             return errors.NONE
         partitions: ByTopic = yield from waited(
@@ -237,7 +247,7 @@ class ShareGroups:
             return False
 
     def _delete_state(self, group_id: str, partitions: ByTopic) -> Reply[dict[bytes, int]]:
-        """Delete the state of partitions. Resolves with an error code for each topic."""
+        """Delete the partitions' share state. The reply resolves to an error code for each topic."""
         request = DeleteShareGroupStateRequest(
             group_id=group_id,
             topics=[

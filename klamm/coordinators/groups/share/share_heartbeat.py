@@ -1,7 +1,7 @@
-"""ShareGroupHeartbeat, the only request of members: they join, stay and leave with it.
+"""ShareGroupHeartbeat, the single request with which members join, stay in and leave a share group.
 
-A heartbeat updates the member, and computes new targets if the group needs them. The member gets its target at once, as
-others can go on with the same partitions.
+A heartbeat updates the member and computes a new target assignment if the group needs one. The member gets its target
+immediately: partitions are shared, so nobody has to revoke them first.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ log = logging.getLogger(__name__)
 
 
 class Heartbeat(NamedTuple):
-    """The response, and the start offsets to initialize, with the group's epoch as their state epoch."""
+    """A heartbeat's result: the response, the start offsets to initialize, and the group epoch as state epoch."""
 
     response: ShareGroupHeartbeatResponse
     uninitialized: Offsets | None = None
@@ -54,7 +54,7 @@ def heartbeat_error(code: int, message: str | None = None) -> Heartbeat:
 
 
 def check_request(request: ShareGroupHeartbeatRequest) -> None:
-    """What can be checked without the group. Raises INVALID_REQUEST."""
+    """Run the checks that do not need the group's state. Raises INVALID_REQUEST if one fails."""
     require(request.member_id.strip(), "MemberId can't be empty.")
     require(request.group_id.strip(), "GroupId can't be empty.")
     require(request.rack_id is None or request.rack_id.strip(), "RackId can't be empty.")
@@ -64,7 +64,7 @@ def check_request(request: ShareGroupHeartbeatRequest) -> None:
 
 
 class ShareHeartbeat:
-    """The command of one shard."""
+    """Handles ShareGroupHeartbeat for one shard."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class ShareHeartbeat:
         self._times, self._clock, self._events = times, clock, events
         self.sessions = Sessions(ShareGroup, groups, events, self._remove)
         self._requested_ms: dict[str, dict[bytes, int]] = {}
-        """When partitions of a group's topics were last sent to the share coordinator."""
+        """Group id -> topic id -> when initialization was last requested from the share coordinator."""
 
     def heartbeat(self, context: RequestContext, request: ShareGroupHeartbeatRequest) -> Decision[Heartbeat, Entry]:
         changes = Changes()
@@ -90,7 +90,7 @@ class ShareHeartbeat:
             return Decision(heartbeat_error(error.code, error.message))
 
     def start_sessions(self, changes: Changes, group: ShareGroup) -> None:
-        """The group is loaded: its members have one session timeout to send a heartbeat."""
+        """Start the sessions of a loaded group. Each member gets one session timeout to send a heartbeat."""
         timeout_ms = self._times_of(group.group_id).session_timeout_ms
         for member_id in group.members:
             self.sessions.set_session(changes, group.group_id, member_id, timeout_ms)
@@ -170,7 +170,7 @@ class ShareHeartbeat:
         return group
 
     def _member(self, group: ShareGroup, request: ShareGroupHeartbeatRequest) -> ShareMember:
-        """The member before this request; a new one if it joins."""
+        """Return the member's state before this request, or a new member if it is joining."""
         if request.member_epoch == JOINS and request.member_id not in group.members:
             log.info("member %s joins group %s", request.member_id, group.group_id)
             self._events.add(group.group_id, "join", "", member_id=request.member_id, epoch=group.epoch)
@@ -180,7 +180,7 @@ class ShareHeartbeat:
         return member
 
     def _update_epoch(self, changes: Changes, group: ShareGroup, before: ShareMember, after: ShareMember) -> int:
-        """The epoch of the group, which rises if its members need new targets."""
+        """Bump the group epoch if a new target assignment is needed. Return the resulting epoch."""
         topics, epoch = self._topics, group.epoch
         is_due = before.topics != after.topics or (
             epoch <= group.target_epoch and group.has_unassigned(topics.image.topics)
@@ -196,7 +196,7 @@ class ShareHeartbeat:
     def _place(
         self, changes: Changes, group: ShareGroup, member: ShareMember, epoch: int, times: GroupTimes
     ) -> ShareMember:
-        """The member with its target, which is a new one if the group may have new ones."""
+        """Compute a new target assignment if one is due, and return the member with its target assigned."""
         target_epoch, target, now_ms = group.target_epoch, group.targets.get(member.member_id), self._clock.time_ms()
         if group.may_assign(epoch, now_ms, times):
             target_epoch, targets = epoch, self._targets(group, member)
@@ -218,7 +218,7 @@ class ShareHeartbeat:
         return placed
 
     def _targets(self, group: ShareGroup, member: ShareMember) -> dict[str, Assignment]:
-        """New targets for all members. `member` is new or changed."""
+        """Run the assignor for the whole group, including the new or updated `member`."""
         members = {**group.members, member.member_id: member}
         added = () if member.member_id in group.members else (member.member_id,)
         topic_ids: dict[frozenset[str], dict[bytes, None]] = {}
@@ -239,10 +239,11 @@ class ShareHeartbeat:
     def _begin_initializing(
         self, changes: Changes, group: ShareGroup, before: ShareMember, after: ShareMember
     ) -> Offsets:
-        """The partitions that members read and that have no state. They are initialized once this is committed.
+        """Mark subscribed partitions without share state as initializing, and return their start offsets.
 
-        A topic that is new to the group starts at -1, which means `share.auto.offset.reset`. Partitions that were
-        added to a known one start at 0: all their records are younger than the subscription (KAFKA-20742).
+        They are initialized once this record is committed. A topic that is new to the group starts at -1, which means
+        `share.auto.offset.reset`. Partitions added to a known topic start at 0, because all their records are newer
+        than the subscription (KAFKA-20742).
         """
         topics, group_id = self._topics.image.topics, group.group_id
         missing = uninitialized(topics, group.counts_with(before, after), self._known_partitions(group))
@@ -258,7 +259,7 @@ class ShareHeartbeat:
         }
 
     def _known_partitions(self, group: ShareGroup) -> ByTopic:
-        """The partitions that are initialized, or that the share coordinator may still be initializing."""
+        """Return the partitions that are initialized, or whose initialization is not yet due for a retry."""
         partitions = group.partitions
         if not partitions.initializing:
             self._requested_ms.pop(group.group_id, None)

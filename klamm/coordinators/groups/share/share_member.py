@@ -11,7 +11,7 @@ NOTHING: Final[Assignment] = {}
 
 
 class ShareMember(NamedTuple):
-    """`assigned` are the partitions that it may read, perhaps together with others."""
+    """A member's state. It may consume the `assigned` partitions, which other members may have too."""
 
     member_id: str
     epoch: int = 0

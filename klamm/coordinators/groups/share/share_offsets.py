@@ -1,6 +1,7 @@
-"""Start offsets of share groups, for the groups of one shard.
+"""The commands that initialize, alter and delete the start offsets of one shard's share groups.
 
-The share coordinator keeps them. A group records what it is about to request there, and then what has been done.
+The share coordinator stores the offsets. The group's log records each operation before it is requested, and again when
+it is done.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ Change: TypeAlias = Callable[[SharePartitions], SharePartitions]
 
 
 class Altering(NamedTuple):
-    """The response if the share coordinator then sets these offsets."""
+    """The offsets for the share coordinator to set, and the response to send if it succeeds."""
 
     response: AlterShareGroupOffsetsResponse
     offsets: Offsets = NO_OFFSETS
@@ -48,7 +49,7 @@ class Altering(NamedTuple):
 
 
 class Deleting(NamedTuple):
-    """The response for topics without state. That of `partitions` is to be deleted at the share coordinator."""
+    """The `partitions` whose state the share coordinator must delete, and a response for the rejected topics."""
 
     response: DeleteShareGroupOffsetsResponse
     partitions: ByTopic = NO_PARTITIONS
@@ -70,7 +71,7 @@ def deleted(topic_name: str, topic_id: bytes, code: int = errors.NONE, message: 
 
 
 class ShareOffsets:
-    """The commands."""
+    """The start offset commands of one shard."""
 
     def __init__(self, groups: Groups, topics: GroupTopics) -> None:
         self._groups, self._topics = groups, topics
@@ -80,7 +81,7 @@ class ShareOffsets:
         return self._topics.image.topics
 
     def partitions(self, group_id: str) -> ByTopic:
-        """The partitions with a start offset, of topics that exist."""
+        """Return the group's initialized partitions, omitting deleted topics."""
         group = self._groups.get(group_id)
         if not isinstance(group, ShareGroup):
             return NO_PARTITIONS
@@ -91,11 +92,11 @@ class ShareOffsets:
     # Initialization
 
     def initialized(self, group_id: str, partitions: ByTopic) -> Decision[None, Entry]:
-        """The share coordinator has initialized these partitions."""
+        """Record that the share coordinator has initialized these partitions."""
         return self._changed(group_id, lambda known: known.end_initializing(partitions))
 
     def refused(self, group_id: str, partitions: ByTopic) -> Decision[None, Entry]:
-        """The share coordinator has not initialized these partitions."""
+        """Record that the share coordinator failed to initialize these partitions."""
         return self._changed(group_id, lambda known: known.give_up_initializing(partitions))
 
     def _changed(self, group_id: str, change: Change) -> Decision[None, Entry]:
@@ -110,7 +111,7 @@ class ShareOffsets:
     # AlterShareGroupOffsets
 
     def alter(self, request: AlterShareGroupOffsetsRequest) -> Decision[Altering, Entry]:
-        """The group is created if there is none."""
+        """Validate an AlterShareGroupOffsets and mark its partitions as initializing. A missing group is created."""
         group_id = request.group_id
         try:
             group = ShareGroup.named(self._groups, group_id) if group_id in self._groups else ShareGroup(group_id)
@@ -136,7 +137,7 @@ class ShareOffsets:
     # DeleteShareGroupOffsets
 
     def begin_deleting(self, request: DeleteShareGroupOffsetsRequest) -> Decision[Deleting, Entry]:
-        """Topics whose deletion has failed before can be deleted again."""
+        """Validate a DeleteShareGroupOffsets and mark its topics as deleting. A failed deletion can be retried."""
         try:
             group = ShareGroup.named(self._groups, request.group_id)
             group.validate_delete()
@@ -161,13 +162,16 @@ class ShareOffsets:
         return Decision(Deleting(response, partitions, names), self._records(group, known.begin_deleting(partitions)))
 
     def end_deleting(self, group_id: str, topic_ids: Iterable[bytes]) -> Decision[None, Entry]:
-        """The share coordinator has deleted all state in these topics."""
+        """Record that the share coordinator has deleted the state of these topics."""
         return self._changed(group_id, lambda known: known.end_deleting(topic_ids))
 
     # DeleteGroups
 
     def begin_deleting_all(self, group_id: str) -> Decision[ByTopic, Entry]:
-        """The state to delete at the share coordinator before the group can be deleted. One with members keeps it."""
+        """Mark all of a group's topics as deleting, and return the partitions whose state must be deleted.
+
+        A group that has members is left unchanged.
+        """
         group = self._groups.get(group_id)
         if not isinstance(group, ShareGroup) or group.members:
             return Decision(NO_PARTITIONS)
@@ -176,10 +180,13 @@ class ShareOffsets:
         found = joined(joined(known.initialized, known.initializing), again)
         return Decision(found, self._records(group, SharePartitions(deleting=frozenset(found))))
 
-    # Deletions without a request
+    # Background deletions
 
     def of_deleted_topics(self, topic_ids: Set[bytes]) -> Iterator[CoordinatorRecord | None]:
-        """Records without these topics, with None for a step without one. Each depends on the state at that moment."""
+        """Yield records that remove deleted topics from each share group, or None for a group that needs no change.
+
+        Each record is based on the state at the moment when it is yielded.
+        """
         for group_id in [name for name, group in self._groups.items() if isinstance(group, ShareGroup)]:
             group = self._groups.get(group_id)
             partitions = group.partitions.forget(topic_ids) if isinstance(group, ShareGroup) else None

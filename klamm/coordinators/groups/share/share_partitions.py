@@ -1,6 +1,7 @@
-"""Which partitions of a share group have a state at the share coordinator.
+"""Tracks which of a share group's partitions have state at the share coordinator.
 
-A member gets a partition once its state is initialized. Values are immutable; each change is a record.
+A partition is only assigned once its state is initialized. The values are immutable, and each change is written as a
+record.
 """
 
 from __future__ import annotations
@@ -18,38 +19,38 @@ NO_PARTITIONS: Final[ByTopic] = {}
 
 
 class SharePartitions(NamedTuple):
-    """`deleting`: topics whose state is being deleted."""
+    """The initialization status of a group's partitions. `deleting` holds topics whose state is being deleted."""
 
     initializing: ByTopic = NO_PARTITIONS
     initialized: ByTopic = NO_PARTITIONS
     deleting: Set[bytes] = frozenset()
 
     def begin_initializing(self, partitions: ByTopic) -> SharePartitions:
-        """Their initialization has been decided. It replaces a deletion that has not ended."""
+        """Mark partitions as initializing. This supersedes an unfinished deletion of their topics."""
         initializing = joined(self.initializing, partitions)
         return self._replace(initializing=initializing, deleting=self.deleting - initializing.keys())
 
     def end_initializing(self, partitions: ByTopic) -> SharePartitions:
-        """They have a state now."""
+        """Mark partitions as initialized."""
         rest = without(self.initializing, partitions)
         return self._replace(initializing=rest, initialized=joined(self.initialized, partitions))
 
     def give_up_initializing(self, partitions: ByTopic) -> SharePartitions:
-        """The share coordinator has refused them. A later heartbeat tries again."""
+        """Unmark partitions whose initialization has failed, so that a later heartbeat retries it."""
         return self._replace(initializing=without(self.initializing, partitions))
 
     def begin_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
-        """The deletion of all state in these topics has been decided."""
+        """Mark topics as deleting."""
         ids = frozenset(topic_ids)
         initialized = {topic_id: found for topic_id, found in self.initialized.items() if topic_id not in ids}
         return self._replace(initialized=initialized, deleting=self.deleting | ids)
 
     def end_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
-        """These topics have no state any more."""
+        """Unmark topics whose state has been deleted."""
         return self._replace(deleting=self.deleting - frozenset(topic_ids))
 
     def forget(self, topic_ids: Set[bytes]) -> SharePartitions:
-        """The topics do not exist any more. The share coordinator deletes their state itself."""
+        """Drop topics that were deleted from the cluster. The share coordinator removes their state by itself."""
         return SharePartitions(
             {topic_id: found for topic_id, found in self.initializing.items() if topic_id not in topic_ids},
             {topic_id: found for topic_id, found in self.initialized.items() if topic_id not in topic_ids},
@@ -58,7 +59,7 @@ class SharePartitions(NamedTuple):
 
 
 def joined(one: ByTopic, other: ByTopic) -> ByTopic:
-    """The partitions of both."""
+    """Return the union of two partition sets."""
     return {
         topic_id: frozenset((*one.get(topic_id, ()), *other.get(topic_id, ())))
         for topic_id in dict.fromkeys((*one, *other))
@@ -66,17 +67,17 @@ def joined(one: ByTopic, other: ByTopic) -> ByTopic:
 
 
 def without(one: ByTopic, other: ByTopic) -> ByTopic:
-    """The partitions that only `one` has."""
+    """Return the partitions that are in `one` but not in `other`."""
     rest = {topic_id: frozenset(found) - frozenset(other.get(topic_id, ())) for topic_id, found in one.items()}
     return {topic_id: found for topic_id, found in rest.items() if found}
 
 
 def uninitialized(topics: TopicsImage, names: Iterable[str], known: ByTopic) -> ByTopic:
-    """The partitions of the existing topics among `names` that are not in `known`."""
+    """Return the partitions of the named topics that are not in `known`. Topics that do not exist are skipped."""
     found = {}
     for name in names:
         topic = topics.by_name.get(name)
-        # All known partitions exist, so it is enough to compare the numbers. This runs with each heartbeat.
+        # This runs on every heartbeat. All known partitions exist, so comparing the counts is enough.
         if topic is not None and len(known.get(topic.topic_id, ())) < len(topic.partitions):
             found[topic.topic_id] = frozenset(topic.partitions) - frozenset(known.get(topic.topic_id, ()))
     return found

@@ -16,7 +16,7 @@ from klamm.metadata.image.topics import TopicsImage
 
 _STABLE: Final = 0
 _UNKNOWN_TOPIC: Final = "<UNKNOWN>"
-"""Kafka writes this for a topic that does not exist any more."""
+"""The name that Kafka writes for a deleted topic."""
 
 
 def group_record(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRecord:
@@ -26,7 +26,7 @@ def group_record(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRe
 
 
 def member_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
-    """What the member has said of itself."""
+    """Build the record with a member's metadata and subscription."""
     value = s.ShareGroupMemberMetadataValue(
         rack_id=member.rack_id,
         client_id=member.client_id,
@@ -37,7 +37,7 @@ def member_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
 
 
 def described_by(member: ShareMember, value: s.ShareGroupMemberMetadataValue) -> ShareMember:
-    """`member` with the properties in a member record."""
+    """Return `member` updated with the contents of a member metadata record."""
     return member._replace(
         rack_id=value.rack_id,
         client_id=intern(value.client_id),
@@ -47,7 +47,7 @@ def described_by(member: ShareMember, value: s.ShareGroupMemberMetadataValue) ->
 
 
 def current_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
-    """The member's epoch and partitions."""
+    """Build the record with a member's epoch and current assignment."""
     value = s.ShareGroupCurrentMemberAssignmentValue(
         member_epoch=member.epoch,
         previous_member_epoch=member.previous_epoch,
@@ -63,7 +63,7 @@ def current_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
 
 
 def placed_by(member: ShareMember, value: s.ShareGroupCurrentMemberAssignmentValue) -> ShareMember:
-    """`member` with the epoch and partitions in a record."""
+    """Return `member` updated with the epoch and partitions of a current assignment record."""
     return member._replace(
         epoch=value.member_epoch,
         previous_epoch=value.previous_member_epoch,
@@ -82,7 +82,10 @@ def target_record(group_id: str, member_id: str, assignment: Assignment) -> Coor
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """The group epoch of the targets, and when they were computed; 0: the next ones need not wait."""
+    """Build the record with the target assignment's epoch and creation time.
+
+    A timestamp of 0 lets the next assignment skip the assignment interval.
+    """
     return CoordinatorRecord(
         s.ShareGroupTargetAssignmentMetadataKey(group_id=group_id),
         s.ShareGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms),
@@ -90,7 +93,7 @@ def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> Coordin
 
 
 def partitions_record(group_id: str, partitions: SharePartitions, topics: TopicsImage) -> CoordinatorRecord:
-    """The state partitions of the group, with the names that the topics have now."""
+    """Build the record with the initialization status of the group's partitions, using current topic names."""
 
     def name(topic_id: bytes) -> str:
         topic = topics.by_id.get(topic_id)
@@ -113,7 +116,7 @@ def partitions_record(group_id: str, partitions: SharePartitions, topics: Topics
 
 
 def partitions_of(value: s.ShareGroupStatePartitionMetadataValue) -> SharePartitions:
-    """What the record says."""
+    """Convert a ShareGroupStatePartitionMetadata record to `SharePartitions`."""
     return SharePartitions(
         {topic.topic_id: shared_set(topic.partitions) for topic in value.initializing_topics},
         {topic.topic_id: shared_set(topic.partitions) for topic in value.initialized_topics},
@@ -122,14 +125,14 @@ def partitions_of(value: s.ShareGroupStatePartitionMetadataValue) -> SharePartit
 
 
 def member_tombstones(group_id: str, member_id: str) -> Iterator[CoordinatorRecord]:
-    """Kafka accepts them in this order only."""
+    """Yield the tombstones that delete a member, in the only order that Kafka accepts."""
     yield CoordinatorRecord(s.ShareGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(s.ShareGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(s.ShareGroupMemberMetadataKey(group_id=group_id, member_id=member_id), None)
 
 
 def group_tombstones(group_id: str, member_ids: Iterable[str]) -> Iterator[CoordinatorRecord]:
-    """Delete a group. Kafka accepts the last ones in this order only."""
+    """Yield the tombstones that delete a group. Kafka accepts the last three only in this order."""
     for member_id in member_ids:
         yield from member_tombstones(group_id, member_id)
     yield CoordinatorRecord(s.ShareGroupTargetAssignmentMetadataKey(group_id=group_id), None)

@@ -1,4 +1,4 @@
-"""Compares a topology with the topics of the cluster: how many tasks it has, and which internal topics are missing."""
+"""Matches a topology against the cluster's topics to find its task counts and missing internal topics."""
 
 from __future__ import annotations
 
@@ -16,24 +16,28 @@ from klamm.tuples import NamedTuple
 MISSING_SOURCES: Final = 1
 WRONG_PARTITIONS: Final = 2
 MISSING_INTERNAL: Final = 3
-"""Status codes in the responses to members."""
+"""Status codes of StreamsGroupHeartbeat responses."""
 
 _NAMES_MAX: Final = 3
 
 
 class Problem(NamedTuple):
-    """Why the application cannot run."""
+    """A status that explains why the application cannot run."""
 
     status: int
     detail: str
 
 
 class ConfiguredTopology(NamedTuple):
-    """`task_counts` has the number of tasks of each subtopology; it is empty if topics cannot be used."""
+    """A topology matched against the cluster's topics.
+
+    `task_counts` holds each subtopology's number of tasks. It is empty if source topics are missing or partition counts
+    do not fit.
+    """
 
     task_counts: Mapping[str, int] = {}
     partitions: Mapping[str, int] = {}
-    """Internal topic -> the number of partitions that it has or must get."""
+    """Internal topic name -> its required partition count."""
     missing: tuple[TopicInfo, ...] = ()
     """Internal topics to create."""
     problem: Problem | None = None
@@ -44,11 +48,11 @@ class ConfiguredTopology(NamedTuple):
 
 
 class _Unusable(Exception):
-    """The topics do not fit the topology."""
+    """Raised when the partition counts of existing topics do not fit the topology."""
 
 
 def configure(topology: Topology, topics: TopicsImage) -> ConfiguredTopology:
-    """Raises STREAMS_INVALID_TOPOLOGY if no set of topics would fit."""
+    """Match a topology against the topics. Raises STREAMS_INVALID_TOPOLOGY if no set of topics could satisfy it."""
     external = {topic for part in topology.parts.values() for topic in part.source_topics}
     if missing := sorted(external - topics.by_name.keys()):
         return ConfiguredTopology(problem=Problem(MISSING_SOURCES, f"Source topics {_names(missing)} are missing."))
@@ -96,13 +100,13 @@ def _check_existing(internal: Collection[str], decided: Mapping[str, int], topic
 
 
 def _names(names: Collection[str]) -> str:
-    """Some names, as a status shows them."""
+    """Format the first few names for a status message, followed by the number of remaining ones."""
     more = len(names) - _NAMES_MAX
     return ", ".join([*names][:_NAMES_MAX]) + (f" and {more} additional topics" if more > 0 else "")
 
 
 class _Counts:
-    """Decides on the partition counts of internal topics. All external topics exist."""
+    """Computes the partition counts of internal topics. All external source topics must exist."""
 
     def __init__(self, topology: Topology, topics: TopicsImage) -> None:
         self._parts, self._topics = topology.parts, topics
@@ -133,7 +137,7 @@ class _Counts:
             self.decided.update({topic.name: count for topic in part.state_changelog_topics})
 
     def _follow_sources(self) -> None:
-        """A repartition topic has as many partitions as the largest source of the subtopology that writes to it."""
+        """Give each repartition topic as many partitions as the largest source of the subtopology that writes to it."""
         open_sinks = [(part, sink) for part in self._parts.values() for sink in part.repartition_sink_topics]
         while open_sinks := [(part, sink) for part, sink in open_sinks if sink not in self.decided]:
             before = len(self.decided)
@@ -151,7 +155,7 @@ class _Counts:
                 )
 
     def _copartition(self, group: Collection[str], fixed: Collection[str], flexible: Collection[str]) -> None:
-        """Give all topics of a group the same number of partitions."""
+        """Give all topics of a copartition group the same number of partitions."""
         internal = {name: self.of(name) for name in sorted(group) if name in fixed or name in flexible}
         external = {name: self.of(name) for name in sorted(group) if name not in internal}
         if external:
@@ -171,7 +175,7 @@ class _Counts:
 
 
 def _copartitioned(part: Subtopology) -> Iterable[set[str]]:
-    """The groups of topics whose partitions are joined. Their numbers refer to the lists of the subtopology."""
+    """Yield the topic names of each copartition group, which stores them as indexes into the subtopology's lists."""
     external, internal = part.source_topics, part.repartition_source_topics
     for group in part.copartition_groups:
         if not all(0 <= i < len(external) for i in group.source_topics) or not all(
@@ -185,7 +189,7 @@ def _copartitioned(part: Subtopology) -> Iterable[set[str]]:
 
 
 def _same(counts: Mapping[str, int], shown: Mapping[str, int]) -> int:
-    """The number that all have."""
+    """Return the partition count that all topics in `counts` share. If they differ, raise an error listing `shown`."""
     if len(set(counts.values())) > 1:
         text = ", ".join(f"{name}={count}" for name, count in shown.items())
         raise _Unusable(f"Following topics do not have the same number of partitions: [{{{text}}}]")

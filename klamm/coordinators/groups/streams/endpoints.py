@@ -1,4 +1,4 @@
-"""Which partitions the application serves at which endpoint, for queries of its state by other members."""
+"""Maps each member's endpoint to the partitions that it serves, for Kafka Streams' interactive queries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ EndpointRow = StreamsGroupHeartbeatResponse.EndpointToPartitions
 def endpoint_rows(
     group: StreamsGroup, member: StreamsMember, topology: Topology, topics: TopicsImage
 ) -> list[EndpointRow]:
-    """A row for each member with an endpoint. `member` is new or changed, and may replace a static member."""
+    """Return an entry for each member with an endpoint. `member` is new or updated, and may replace a static member."""
     replaced = group.static_member(member.instance_id)
     others = [its for its in group.members.values() if its.member_id != member.member_id and its is not replaced]
     return [
@@ -32,7 +32,7 @@ def endpoint_rows(
 
 
 def _partitions(tasks: TaskSet, topology: Topology, topics: TopicsImage) -> Iterable[TopicPartition]:
-    """The partitions that the tasks read. A topic may have fewer than its subtopology has tasks."""
+    """Yield the partitions that the tasks read. A topic may have fewer partitions than its subtopology has tasks."""
     for name, partitions in by_subtopology(tasks).items():
         part = topology.parts.get(name)
         for topic in sources(part) if part is not None else ():

@@ -1,4 +1,4 @@
-"""Checks of StreamsGroupHeartbeat, with Kafka's messages: clients show them."""
+"""Validates StreamsGroupHeartbeat requests. The error messages are Kafka's, because clients show them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _ROLES: Final = ("active_tasks", "ActiveTasks"), ("standby_tasks", "StandbyTasks
 
 
 def check_request(request: StreamsGroupHeartbeatRequest) -> None:
-    """What can be checked without the group. Raises KafkaError."""
+    """Run the checks that do not need the group's state. Raises KafkaError if one fails."""
     epoch, topology = request.member_epoch, request.topology
     parts = [] if topology is None else topology.subtopologies
     has_patterns = any(part.source_topic_regex for part in parts)
@@ -47,14 +47,14 @@ def check_request(request: StreamsGroupHeartbeatRequest) -> None:
 
 
 def owned_tasks(request: StreamsGroupHeartbeatRequest) -> Tasks | None:
-    """The tasks that the member says it has; None if it says nothing."""
+    """Return the tasks that the member reports as owned, or None if the request omits them."""
     if request.active_tasks is None or request.standby_tasks is None or request.warmup_tasks is None:
         return None
     return Tasks(task_set(request.active_tasks), task_set(request.standby_tasks), task_set(request.warmup_tasks))
 
 
 def check_size(group: StreamsGroup, member_id: str, instance_id: str | None, size_max: int) -> None:
-    """Whether the group has room for the member. Raises GROUP_MAX_SIZE_REACHED."""
+    """Raise GROUP_MAX_SIZE_REACHED if the member is new and the group is full."""
     if instance_id in group.static_members or member_id in group.members or len(group.members) < size_max:
         return
     message = f"The streams group has reached its maximum capacity of {size_max} members."
@@ -62,7 +62,7 @@ def check_size(group: StreamsGroup, member_id: str, instance_id: str | None, siz
 
 
 def check_tasks(owned: Tasks | None, configured: ConfiguredTopology) -> None:
-    """Whether the topology has all these tasks. Raises INVALID_REQUEST."""
+    """Raise INVALID_REQUEST if an owned task does not exist in the topology."""
     for name, partition in sorted(task for tasks in owned or () for task in tasks):
         count = configured.task_counts.get(name)
         if count is None:

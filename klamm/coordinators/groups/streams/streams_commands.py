@@ -1,4 +1,4 @@
-"""The commands of one shard for streams groups."""
+"""Assembles the objects that serve one shard's streams groups."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class StreamsCommands:
-    """See `EpochCommands`."""
+    """The `EpochCommands` implementation for streams groups."""
 
     group_class: type[EpochGroup[Any]] = StreamsGroup
     group_key: type[Message] = StreamsGroupMetadataKey

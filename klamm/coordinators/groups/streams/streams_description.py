@@ -24,7 +24,7 @@ DescribedStreamsGroup: TypeAlias = StreamsGroupDescribeResponse.DescribedGroup
 _Topology = DescribedStreamsGroup.Topology
 
 ASSIGNOR: Final = "sticky"
-"""The only one that Kafka has."""
+"""The only streams assignor, as in Kafka."""
 _NO_OFFSETS: Final = TaskOffsets()
 
 
@@ -43,7 +43,7 @@ class StreamsDescription(Description[StreamsGroup, DescribedStreamsGroup]):
 
 
 def _topology(group: StreamsGroup) -> _Topology | None:
-    """The topology with the partition counts that the broker has decided on, once it has."""
+    """Describe the group's topology. Once it is ready, this includes the computed partition counts."""
     if group.topology is None:
         return None
     partitions = group.configured.partitions if group.configured is not None and group.configured.is_ready else {}

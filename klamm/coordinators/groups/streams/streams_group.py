@@ -1,4 +1,4 @@
-"""A streams group: members with epochs, the topology of their application, and the tasks that they are to have."""
+"""A streams group: its members and their epochs, the application's topology, and the target task assignment."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NOT_READY: Final = "NotReady"
 
 
 class TaskOffsets:
-    """How much of the state of its tasks a member has reported."""
+    """The changelog offsets and end offsets that a member has reported for its tasks."""
 
     def __init__(self) -> None:
         self.current: Mapping[Task, int] = {}
@@ -35,7 +35,10 @@ class TaskOffsets:
 
 
 class StreamsGroup(CommittingGroup[StreamsMember]):
-    """One group. A command that creates it works on an object that is dropped; the records create another."""
+    """A streams group (KIP-1071).
+
+    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    """
 
     type_name = "streams"
 
@@ -47,13 +50,13 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         self.static_members: dict[str, str] = {}
         """Instance id -> member id."""
         self._holders: TaskHolders | None = None
-        """None as long as there is one member at most."""
-        # Not in the log: another coordinator learns it from the next heartbeats.
+        """An index of task owners. Only built once the group has a second member."""
+        # The following is not persisted. A new coordinator rebuilds it from the next heartbeats.
         self.configured: ConfiguredTopology | None = None
         self.shutdown_member_id: str | None = None
-        """The member that has requested the end of the application."""
+        """The member that has requested an application shutdown."""
         self.endpoint_epoch = 0
-        """Rises when a member gets another endpoint, or has one and gets other tasks."""
+        """Bumped when a member's endpoint changes, or when a member with an endpoint gets different tasks."""
         self.task_offsets: dict[str, TaskOffsets] = {}
 
     # Records
@@ -116,7 +119,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
             _hold(self._holders, member)
 
     def request_shutdown(self, member_id: str) -> None:
-        """The first member stays the one that is named: it has the error, and the others follow it."""
+        """Record a shutdown request. Only the first requester is kept, as it is the one that hit the error."""
         if self.shutdown_member_id is None:
             self.shutdown_member_id = member_id
 
@@ -124,7 +127,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
 
     @property
     def holders(self) -> TaskHolders:
-        """The processes that have the tasks."""
+        """The processes that own each task."""
         if self._holders is not None:
             return self._holders
         found = TaskHolders()
@@ -137,13 +140,13 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         return None if member_id is None else self.members[member_id]
 
     def target_of(self, member: StreamsMember) -> Tasks:
-        """The target of a member. That of a static one belongs to its instance id."""
+        """Return a member's target assignment. A static member's target is looked up by instance id."""
         member_id = member.member_id
         if member.instance_id is not None:
             member_id = self.static_members.get(member.instance_id, member_id)
         return self.targets.get(member_id, NO_TASKS)
 
-    # The interface of all groups
+    # The `Group` interface
 
     @property
     def state_name(self) -> str:
@@ -159,7 +162,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
 
     @property
     def state_filter(self) -> str:
-        # As in Kafka, whose tools find no group with "NotReady".
+        # As in Kafka, the filter matches "not_ready" but not "NotReady".
         state = self.state_name
         return "not_ready" if state == NOT_READY else state.lower()
 

@@ -1,4 +1,4 @@
-"""The heartbeats of streams groups, on their way to a shard."""
+"""Validates StreamsGroupHeartbeat requests and routes them to the group's shard."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class StreamsGroups:
     def heartbeat(
         self, context: RequestContext, request: StreamsGroupHeartbeatRequest, respond: Callable[[StreamsResult], R]
     ) -> R | Reply[R]:
-        """StreamsGroupHeartbeat. `respond` creates the missing topics of a result, and returns the response."""
+        """Serve StreamsGroupHeartbeat. `respond` creates a result's missing topics and returns the response."""
         try:
             check_request(request)
         except KafkaError as error:

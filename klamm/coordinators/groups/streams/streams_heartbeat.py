@@ -1,6 +1,7 @@
-"""StreamsGroupHeartbeat, the only request of members: they join, report their tasks, and leave with it.
+"""StreamsGroupHeartbeat, the single request with which members join, report their tasks, and leave.
 
-A heartbeat updates the member and the topology, computes new targets if the group needs them, and moves the member on.
+A heartbeat updates the member and the topology, computes a new target assignment if the group needs one, and reconciles
+the member with its target.
 """
 
 from __future__ import annotations
@@ -54,14 +55,14 @@ log = logging.getLogger(__name__)
 
 
 class _Application(NamedTuple):
-    """The topology of a group, compared with the topics of the cluster."""
+    """A group's topology, and the result of matching it against the cluster's topics."""
 
     topology: Topology
     configured: ConfiguredTopology
 
 
 class StreamsHeartbeat:
-    """The command of one shard."""
+    """Handles StreamsGroupHeartbeat for one shard."""
 
     def __init__(
         self,
@@ -77,7 +78,7 @@ class StreamsHeartbeat:
         self._events = events
         self.sessions = Sessions(StreamsGroup, groups, events, self._remove)
         self._delayed: set[str] = set()
-        """New groups whose first members wait for others."""
+        """The groups that are in their initial rebalance delay."""
 
     def heartbeat(
         self, context: RequestContext, request: StreamsGroupHeartbeatRequest
@@ -91,7 +92,7 @@ class StreamsHeartbeat:
             return Decision(heartbeat_error(error.code, error.message))
 
     def start_sessions(self, changes: Changes, group: StreamsGroup) -> None:
-        """The group is loaded: its members have one session timeout to send a heartbeat."""
+        """Start the timers of a loaded group. Each member gets one session timeout to send a heartbeat."""
         timeout_ms = self._times.of(self._topics.image, group.group_id, "streams").session_timeout_ms
         for member in group.members.values():
             self.sessions.set_session(changes, group.group_id, member.member_id, timeout_ms)
@@ -109,7 +110,7 @@ class StreamsHeartbeat:
             known = group.static_member(request.instance_id)
             member = check_static(known, request.member_id, request.instance_id)
             if request.member_epoch == STATIC_LEAVE:
-                # The next member with this instance id gets the tasks, if it joins within the session.
+                # The next member with this instance id inherits the tasks if it joins before the session expires.
                 away = member._replace(
                     epoch=STATIC_LEAVE, revoking=NO_TASKS, epochs=dict.fromkeys(member.assigned.active, 0)
                 )
@@ -121,7 +122,7 @@ class StreamsHeartbeat:
         return left(request)
 
     def _remove(self, changes: Changes, group: StreamsGroup, member: StreamsMember) -> None:
-        """Delete a member. The others get its tasks with the next heartbeat."""
+        """Remove a member. Its tasks are reassigned on the next heartbeat of a remaining member."""
         group_id, epoch = group.group_id, group.epoch + 1
         changes.records += records.member_tombstones(group_id, member.member_id)
         changes.records.append(records.group_record(group_id, epoch, group.facts))
@@ -163,7 +164,7 @@ class StreamsHeartbeat:
             group.request_shutdown(updated.member_id)
         status = statuses(group, moved, application.configured, delay, values.required_tags)
         has_new_tasks = request.member_epoch == JOINS or moved.assigned != member.assigned
-        # Kafka does not repeat a lost response, and nobody processes the tasks that were in it.
+        # Kafka does not resend the tasks of a lost response, so they would never be processed.
         is_wrong = self._settings.repeats_tasks and owned is not None and owned != moved.assigned
         response = heartbeat_response(moved, has_new_tasks or is_wrong, status, times.heartbeat_interval_ms, values)
         if moved.endpoint != member.endpoint or (moved.assigned != member.assigned and moved.endpoint is not None):
@@ -177,7 +178,7 @@ class StreamsHeartbeat:
         return StreamsResult(response, application.configured.missing)
 
     def _group(self, changes: Changes, request: StreamsGroupHeartbeatRequest) -> StreamsGroup:
-        """The group; a new one if a member joins. It can replace an empty classic group, and keeps its offsets."""
+        """Return the request's group. A join may create it, or replace an empty classic group and keep its offsets."""
         group = self._groups.get(request.group_id)
         if request.member_epoch == JOINS:
             if group is None:
@@ -190,7 +191,7 @@ class StreamsHeartbeat:
     def _member(
         self, changes: Changes, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, owned: Tasks | None
     ) -> StreamsMember:
-        """The member before this request; a new one if it joins."""
+        """Return the member's state before this request, or a new member if it is joining."""
         is_joining, member_id, instance_id = request.member_epoch == JOINS, request.member_id, request.instance_id
         known = group.static_member(instance_id)
         if is_joining and instance_id is not None and known is not None:
@@ -218,7 +219,7 @@ class StreamsHeartbeat:
         values: StreamsValues,
         has_new_member: bool,
     ) -> tuple[_Application, int]:
-        """The application, and the epoch that the group has with it."""
+        """Configure the topology and bump the group epoch if anything has changed. Return both results."""
         topology, topics = _topology(changes, group, request), self._topics.image.topics
         configured, metadata_hash = group.configured, group.metadata_hash
         if configured is None or group.has_unchecked_topics(topics):
@@ -248,7 +249,7 @@ class StreamsHeartbeat:
         epoch: int,
         member: StreamsMember | None = None,
     ) -> Mapping[str, Tasks]:
-        """Compute the targets of all members. `member` is new or changed."""
+        """Compute and record the target assignment of all members, including the new or updated `member`."""
         standbys = self._times.of_streams(self._topics.image, group.group_id).standbys
         targets = compute_targets(group, member, application.topology, application.configured, standbys)
         for member_id, tasks in targets.items():
@@ -258,11 +259,11 @@ class StreamsHeartbeat:
         return targets
 
     def _end_delay(self, group_id: str) -> Decision[None, Entry]:
-        """Assign tasks to all members that have joined in the meantime."""
+        """End the initial rebalance delay by assigning tasks to the members that have joined."""
         self._delayed.discard(group_id)
         changes, group = Changes(), self._groups.get(group_id)
         if not isinstance(group, StreamsGroup) or group.topology is None or group.configured is None:
-            return changes.decide(None)  # the next heartbeat does it
+            return changes.decide(None)  # the next heartbeat will assign them
         if group.members and group.epoch > group.target_epoch:
             self._assign(changes, group, _Application(group.topology, group.configured), group.epoch)
         return changes.decide(None)
@@ -280,7 +281,7 @@ class StreamsHeartbeat:
 
 
 def _topology(changes: Changes, group: StreamsGroup, request: StreamsGroupHeartbeatRequest) -> Topology:
-    """The topology of the group. The first member decides on it; one with an older topology can join."""
+    """Return the group's topology, which the first member sets. Members with an older topology epoch may still join."""
     requested = None if request.topology is None else requested_topology(request.topology)
     known = group.topology
     if known is None:
@@ -295,7 +296,7 @@ def _topology(changes: Changes, group: StreamsGroup, request: StreamsGroupHeartb
 
 
 def _replaced(changes: Changes, group: StreamsGroup, known: StreamsMember, member_id: str) -> StreamsMember:
-    """A static member comes back with another member id, and gets what it had."""
+    """Move a static member's metadata and tasks to the new member id that it has rejoined with."""
     member = known._replace(member_id=member_id, epoch=0, previous_epoch=0)
     changes.records += records.member_tombstones(group.group_id, known.member_id)
     changes.records.append(records.member_record(group.group_id, member))
@@ -306,7 +307,7 @@ def _replaced(changes: Changes, group: StreamsGroup, known: StreamsMember, membe
 
 
 def _placing(member: StreamsMember) -> tuple[object, ...]:
-    """What the assignment depends on. Other changes of a static member cause no new one (KAFKA-20169)."""
+    """Return the member fields that affect assignment. A static member's other changes trigger none (KAFKA-20169)."""
     return member.topology_epoch, member.rack_id, member.client_tags, member.process_id
 
 
@@ -321,7 +322,7 @@ def _report_offsets(group: StreamsGroup, request: StreamsGroupHeartbeatRequest) 
 
 
 def _updated(member: StreamsMember, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> StreamsMember:
-    """The member with the fields of the request. Those that have not changed can be null or -1."""
+    """Return the member updated with the request's fields. A field that is null or -1 is unchanged."""
     timeout_ms, endpoint, tags = request.rebalance_timeout_ms, request.user_endpoint, request.client_tags
     known_endpoint = None if request.member_epoch == JOINS else member.endpoint
     return member._replace(

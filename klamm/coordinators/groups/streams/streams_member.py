@@ -11,13 +11,13 @@ from klamm.tuples import NamedTuple
 
 
 class MemberState(IntEnum):
-    """How far a member is on the way to its target. The values are those of the records."""
+    """A member's progress towards its target assignment. The values are the ones stored in records."""
 
     STABLE = 1
     UNREVOKED = 2
-    """It has to give up tasks first."""
+    """The member must first revoke tasks."""
     UNRELEASED = 3
-    """It waits for tasks that other members still have."""
+    """The member waits for tasks that other members still own."""
     UNKNOWN = 127
 
 
@@ -25,7 +25,7 @@ NO_EPOCHS: Final[Mapping[Task, int]] = {}
 
 
 class StreamsMember(NamedTuple):
-    """`assigned` are the tasks that it may run, `revoking` those that it still has to give up."""
+    """A member's state. It may run the `assigned` tasks, and has yet to give up those in `revoking`."""
 
     member_id: str
     epoch: int = 0
@@ -39,13 +39,13 @@ class StreamsMember(NamedTuple):
     topology_epoch: int = -1
     process_id: str = ""
     endpoint: tuple[str, int] | None = None
-    """Where the application serves queries of its state."""
+    """The host and port at which the application serves interactive queries."""
     client_tags: tuple[tuple[str, str], ...] = ()
-    """By key."""
+    """(key, value) pairs, sorted by key."""
     assigned: Tasks = NO_TASKS
     revoking: Tasks = NO_TASKS
     epochs: Mapping[Task, int] = NO_EPOCHS
-    """The epochs in which it got the active tasks of both."""
+    """The assignment epoch of each active task in `assigned` and `revoking`."""
 
     @property
     def must_revoke(self) -> bool:

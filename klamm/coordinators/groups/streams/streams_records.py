@@ -16,16 +16,16 @@ _CurrentTasks = s.StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
 
 class GroupFacts(NamedTuple):
-    """What the record of a group has besides its epoch."""
+    """The fields of a StreamsGroupMetadata record other than the group epoch."""
 
     metadata_hash: int = 0
     validated_epoch: int = -1
-    """The epoch of the topology whose topics have been found valid; -1 for none."""
+    """The topology epoch that was last validated against the cluster's topics, or -1."""
     configs: tuple[tuple[str, str], ...] = ()
     """The settings of the last assignment."""
     stored_description_epoch: int = -1
     failed_description_epoch: int = -1
-    """Of plugins that store descriptions of topologies (KIP-1331). klamm keeps what Kafka has written."""
+    """Used by Kafka's topology description plugins (KIP-1331). klamm only preserves these two values."""
 
 
 def group_record(group_id: str, epoch: int, facts: GroupFacts) -> CoordinatorRecord:
@@ -55,7 +55,7 @@ def topology_record(group_id: str, topology: s.StreamsGroupTopologyValue) -> Coo
 
 
 def member_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
-    """What the member has said of itself."""
+    """Build the record with a member's metadata."""
     value = s.StreamsGroupMemberMetadataValue(
         instance_id=member.instance_id,
         rack_id=member.rack_id,
@@ -71,7 +71,7 @@ def member_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
 
 
 def described_by(member: StreamsMember, value: s.StreamsGroupMemberMetadataValue) -> StreamsMember:
-    """`member` with the properties in a member record."""
+    """Return `member` updated with the contents of a member metadata record."""
     endpoint = value.user_endpoint
     return member._replace(
         instance_id=value.instance_id,
@@ -87,7 +87,7 @@ def described_by(member: StreamsMember, value: s.StreamsGroupMemberMetadataValue
 
 
 def current_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
-    """The member's epoch and tasks."""
+    """Build the record with a member's epoch and current tasks."""
     assigned, revoking = member.assigned, member.revoking
     value = s.StreamsGroupCurrentMemberAssignmentValue(
         member_epoch=member.epoch,
@@ -122,11 +122,11 @@ def _stored(rows: Iterable[TaskRow]) -> TaskSet:
 
 
 def placed_by(member: StreamsMember, value: s.StreamsGroupCurrentMemberAssignmentValue) -> StreamsMember:
-    """`member` with the epoch and tasks in a record."""
+    """Return `member` updated with the epoch and tasks of a current assignment record."""
     known = value.state in (MemberState.STABLE, MemberState.UNREVOKED, MemberState.UNRELEASED)
     epochs: dict[Task, int] = {}
     for row in (*value.active_tasks, *value.active_tasks_pending_revocation):
-        # Kafka before 4.3 writes no epochs of tasks.
+        # Kafka before 4.3 does not write per-task epochs.
         of_row = row.assignment_epochs or ()
         if len(of_row) != len(row.partitions):
             of_row = [max(value.member_epoch, 0)] * len(row.partitions)
@@ -161,7 +161,10 @@ def _target(tasks: TaskSet) -> list[s.TaskIds]:
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """The group epoch of the targets, and when they were computed; 0: the next ones need not wait."""
+    """Build the record with the target assignment's epoch and creation time.
+
+    A timestamp of 0 lets the next assignment skip the assignment interval.
+    """
     return CoordinatorRecord(
         s.StreamsGroupTargetAssignmentMetadataKey(group_id=group_id),
         s.StreamsGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms),
@@ -169,14 +172,14 @@ def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> Coordin
 
 
 def member_tombstones(group_id: str, member_id: str) -> Iterator[CoordinatorRecord]:
-    """Kafka accepts them in this order only."""
+    """Yield the tombstones that delete a member, in the only order that Kafka accepts."""
     yield CoordinatorRecord(s.StreamsGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(s.StreamsGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id), None)
     yield CoordinatorRecord(s.StreamsGroupMemberMetadataKey(group_id=group_id, member_id=member_id), None)
 
 
 def group_tombstones(group_id: str, member_ids: Iterable[str]) -> Iterator[CoordinatorRecord]:
-    """Delete a group. Kafka accepts them in this order only."""
+    """Yield the tombstones that delete a group, in the only order that Kafka accepts."""
     members = list(member_ids)
     for member_id in members:
         yield CoordinatorRecord(s.StreamsGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id), None)

@@ -23,7 +23,7 @@ _STALE_TOPOLOGY, _SHUTDOWN, _DELAYED, _MISSING_TAGS = 0, 4, 5, 6
 
 
 class StreamsResult(NamedTuple):
-    """`missing` are the internal topics that the broker has to create for the group."""
+    """A heartbeat response, and the `missing` internal topics that the broker must create for the group."""
 
     response: StreamsGroupHeartbeatResponse
     missing: tuple[TopicInfo, ...] = ()
@@ -45,7 +45,7 @@ def heartbeat_error(code: int, message: str | None = None) -> StreamsResult:
 
 
 def left(request: StreamsGroupHeartbeatRequest) -> StreamsResult:
-    """The response to a member that leaves."""
+    """Build the response for a member that is leaving."""
     result = heartbeat_error(errors.NONE)
     result.response.member_id, result.response.member_epoch = request.member_id, request.member_epoch
     return result
@@ -54,7 +54,7 @@ def left(request: StreamsGroupHeartbeatRequest) -> StreamsResult:
 def heartbeat_response(
     member: StreamsMember, has_new_tasks: bool, status: list[Status], interval_ms: int, values: StreamsValues
 ) -> StreamsGroupHeartbeatResponse:
-    """The response without endpoints. Tasks are only sent if they are new."""
+    """Build a heartbeat response without endpoint information. Tasks are included only if `has_new_tasks`."""
     tasks = member.assigned
     return StreamsGroupHeartbeatResponse(
         error_code=errors.NONE,
@@ -82,7 +82,10 @@ def statuses(
     delay: str,
     required_tags: Sequence[str],
 ) -> list[Status]:
-    """What keeps the application from running, or will. `delay`: the setting that delays the assignment."""
+    """Return the statuses that tell a member why the application cannot run, or soon will not.
+
+    `delay` names the setting that is delaying the assignment, if any.
+    """
     found: list[tuple[int, str]] = []
     if group.topology is not None and member.topology_epoch < group.topology.epoch:
         found.append(

@@ -1,8 +1,8 @@
-"""Assigns the tasks of a streams group, with the results of Kafka's `sticky` assignor.
+"""Assigns the tasks of a streams group, with the same results as Kafka's `sticky` assignor.
 
-A task stays with its member, or goes to one that has its state, while that member has less than its share. The rest
-goes to the least loaded processes. As in Kafka 4.4, no task is warmed up before it moves, and client tags have no
-influence.
+A task stays with its current member, or goes to a member that has its state, as long as that member is below its quota.
+The remaining tasks go to the least loaded processes. As in Kafka 4.4, tasks are not warmed up before they move, and
+client tags are ignored.
 """
 
 from __future__ import annotations
@@ -16,35 +16,35 @@ from klamm.tuples import NamedTuple
 
 
 class TaskMember(NamedTuple):
-    """A process can have several members: the threads of an application."""
+    """A member as the assignor sees it. Each stream thread is a member, so a process can have several."""
 
     process_id: str
     assigned: Tasks = NO_TASKS
-    """The tasks that it has now."""
+    """The member's current tasks."""
     offsets: Mapping[Task, int] = {}
-    """How much of the state of a task the member has."""
+    """The member's changelog offset for each task whose state it has."""
 
 
 class TaskGroup(NamedTuple):
-    """What is assigned to whom."""
+    """The input of the task assignor."""
 
     members: Mapping[str, TaskMember]
-    """In the order in which Kafka goes over them."""
+    """The members, in Kafka's iteration order."""
     counts: Mapping[str, int]
     """Subtopology -> the number of its tasks."""
     stateful: Set[str]
-    """The subtopologies with state."""
+    """The ids of the stateful subtopologies."""
     standbys: int = 0
-    """The number of standbys for each task with state."""
+    """The number of standby replicas per stateful task."""
 
 
 def assign_tasks(group: TaskGroup) -> dict[str, Tasks]:
-    """The tasks of each member. There must be one."""
+    """Return each member's tasks. The group must have at least one member."""
     return _Assignment(group).run()
 
 
 class _Share:
-    """An even share for each member. What those with a whole share leave is shared among the others."""
+    """The per-member task quota. When a member reaches it, it is recomputed for the remaining tasks and members."""
 
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks, self._members = tasks, members
@@ -54,7 +54,7 @@ class _Share:
         return -(-self._tasks // self._members) if self._members else 0
 
     def has(self, count: int) -> None:
-        """A member has that number of tasks now."""
+        """Note that a member now has `count` tasks, and recompute the quota if that fills it."""
         if count == self.size:
             self._tasks -= count
             self._members -= 1
@@ -62,7 +62,7 @@ class _Share:
 
 
 class _Process:
-    """The members of a process. They share the state of tasks, so that none of them can be a standby of another."""
+    """The members of one process. They share state stores, so a process can hold each task only once."""
 
     def __init__(self) -> None:
         self.counts: dict[str, int] = {}
@@ -79,7 +79,7 @@ class _Process:
         self._add(member_id, task)
 
     def add_to_least_loaded(self, task: Task) -> str:
-        """Returns the member that gets the task."""
+        """Assign the task to the process's least loaded member, and return that member's id."""
         if len(self.counts) == 1:
             (member_id,) = self.counts
             self._add(member_id, task)
@@ -138,7 +138,7 @@ class _Assignment:
             by_load.add(process)
 
     def _keep(self, tasks: Iterable[Task], choose: Callable[[Task], str | None]) -> list[Task]:
-        """Assign the tasks whose members have room. Returns the others."""
+        """Assign each task to the member that `choose` picks, if that member has room. Return the unassigned tasks."""
         left = []
         for task in tasks:
             member_id = choose(task)
@@ -156,9 +156,9 @@ class _Assignment:
         self._share.has(count)
 
     def _least_loaded(self, member_ids: Iterable[str], standby: Task | None = None) -> str | None:
-        """A member is better than the ones before it if both it and its process have less to do.
+        """Return the least loaded member, skipping processes that already have the task `standby`.
 
-        Its process must not have the task of which it would be a standby.
+        A member beats an earlier candidate only if both its own load and its process's load are lower.
         """
         best, lowest = None, (0.0, 0)
         for member_id in member_ids:
@@ -188,7 +188,7 @@ class _Assignment:
                     break
 
     def _known_standby(self, task: Task) -> str | None:
-        """A member that has had the task, and can have a standby of it."""
+        """Return a member that has had the task and can take a standby of it, or None."""
         owner = self._owners.get(task)
         if owner is not None and task not in self._process_of[owner].tasks and self._has_room(owner, self._share):
             return owner
@@ -215,7 +215,7 @@ class _Assignment:
 
 
 def _with_state(members: Mapping[str, TaskMember]) -> dict[Task, Sequence[str]]:
-    """Task -> members with some of its state: standbys first, then those that only report offsets."""
+    """Map each task to the members that have some of its state: standbys first, then those that only report offsets."""
     found: dict[Task, list[tuple[bool, int, str]]] = {}
     for member_id, member in members.items():
         standbys = member.assigned.standby | member.assigned.warmup

@@ -1,6 +1,6 @@
-"""Moves a member towards its target: it gives up tasks first, then gets those that are free.
+"""Moves a member towards its target assignment: it first revokes tasks, then takes those that are free.
 
-A task whose role changes stays with its member, so that its state need not be restored.
+A task that only changes its role stays with its member, so that its state need not be restored.
 """
 
 from __future__ import annotations
@@ -13,16 +13,17 @@ from klamm.tuples import NamedTuple
 
 
 class Target(NamedTuple):
-    """`epoch` is the group epoch for which `tasks` were computed."""
+    """A member's target tasks, and the group epoch for which they were computed."""
 
     epoch: int
     tasks: Tasks
 
 
 def reconciled(member: StreamsMember, target: Target, owned: Tasks | None, holders: TaskHolders) -> StreamsMember:
-    """The next state of the member, or the same if it cannot go on.
+    """Return the member's next state, or the unchanged member if it cannot make progress.
 
-    `owned`: the tasks that it says it has. Raises FENCED_MEMBER_EPOCH if the state is of a later release.
+    `owned` are the tasks that the member reports. Raises FENCED_MEMBER_EPOCH if a newer release wrote a member state
+    that this one does not know.
     """
     epoch = member.epoch
     match member.state:
@@ -40,12 +41,12 @@ def reconciled(member: StreamsMember, target: Target, owned: Tasks | None, holde
                 )
             epoch = target.epoch
     has, wanted = member.assigned, target.tasks
-    if has == wanted:  # after most changes of a group
+    if has == wanted:  # the common case after a group change
         return _moved(member, target.epoch, MemberState.STABLE, has, NO_TASKS)
     free = _free(member, wanted, holders)
     kept = Tasks(
         has.active & wanted.active,
-        # Other roles of the same state change at once.
+        # A task that becomes a standby or warm-up on the same member switches its role immediately.
         has.standby & wanted.standby | free.standby & (has.active | has.warmup),
         has.warmup & wanted.warmup | free.warmup & has.standby,
     )
@@ -67,7 +68,7 @@ def reconciled(member: StreamsMember, target: Target, owned: Tasks | None, holde
 
 
 def _free(member: StreamsMember, wanted: Tasks, holders: TaskHolders) -> Tasks:
-    """The tasks that the member does not have in the wanted role, and can get now."""
+    """Return the wanted tasks that the member does not have in that role yet, and can take now."""
     return Tasks(
         *(
             frozenset(task for task in its - own if _is_free(member, role, task, holders))
@@ -77,7 +78,10 @@ def _free(member: StreamsMember, wanted: Tasks, holders: TaskHolders) -> Tasks:
 
 
 def _is_free(member: StreamsMember, role: int, task: Task, holders: TaskHolders) -> bool:
-    """An active task has one owner. A process runs a task once, but a member can change the role of its own."""
+    """Return whether the member can take `task` in `role`.
+
+    An active task has a single owner. A process holds each task only once, but a member may change its own task's role.
+    """
     if role == ACTIVE and holders.of(ACTIVE, task):
         return False
     return not any(
@@ -87,7 +91,7 @@ def _is_free(member: StreamsMember, role: int, task: Task, holders: TaskHolders)
 
 
 def _moved(member: StreamsMember, epoch: int, state: MemberState, assigned: Tasks, revoking: Tasks) -> StreamsMember:
-    """The member in its next epoch, which may be the same."""
+    """Return a copy of the member with a new state and tasks. `epoch` may equal the current epoch."""
     return member._replace(
         epoch=epoch,
         previous_epoch=member.epoch,

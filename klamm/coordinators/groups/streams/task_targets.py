@@ -20,7 +20,10 @@ def compute_targets(
     configured: ConfiguredTopology,
     standbys: int,
 ) -> Mapping[str, Tasks]:
-    """The targets of all members. `member` is new or changed. Without its topics the application has no tasks."""
+    """Run the assignor for the whole group, including the new or updated `member`.
+
+    No tasks are assigned while the topology's topics are not ready.
+    """
     members = dict(group.members)
     added: tuple[str, ...] = ()
     if member is not None:

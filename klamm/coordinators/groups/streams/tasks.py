@@ -1,4 +1,4 @@
-"""The tasks of a streams group: a subtopology and a partition each."""
+"""Types for the tasks of a streams group. A task is a subtopology id and a partition number."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Tasks(NamedTuple):
         return not any(self)
 
     def shares(self, other: Tasks) -> bool:
-        """Whether both have a task in the same role."""
+        """Return whether this and `other` have a task in common in the same role."""
         return any(own & its for own, its in zip(self, other, strict=True))
 
     def has_all(self, other: Tasks) -> bool:
@@ -38,7 +38,7 @@ ACTIVE, STANDBY, WARMUP = range(3)
 
 
 class TaskHolders:
-    """The processes that run the tasks of a group, or have to give them up."""
+    """An index of the processes that own each task, including those still revoking it."""
 
     __slots__ = ("_processes",)
 
@@ -63,7 +63,7 @@ class TaskHolders:
 
 
 class TaskRow(Protocol):
-    """Tasks of one subtopology, in a message."""
+    """The tasks of one subtopology, as messages and records list them."""
 
     @property
     def subtopology_id(self) -> str: ...
@@ -74,11 +74,11 @@ class TaskRow(Protocol):
 
 def task_set(rows: Iterable[TaskRow]) -> TaskSet:
     found = [(row.subtopology_id, partition) for row in rows for partition in row.partitions]
-    return frozenset(found) if found else NONE  # an empty one takes 216 bytes, too
+    return frozenset(found) if found else NONE  # even an empty frozenset takes 216 bytes
 
 
 def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
-    """Subtopology -> partitions, in order."""
+    """Group tasks by subtopology, with sorted ids and partitions."""
     found: dict[str, list[int]] = {}
     for name, partition in sorted(tasks):
         found.setdefault(name, []).append(partition)

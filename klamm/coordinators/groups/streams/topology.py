@@ -14,7 +14,7 @@ _CopartitionGroup = Subtopology.CopartitionGroup
 
 
 class Topology:
-    """The topology in a record, with its subtopologies by id."""
+    """Wraps a topology record, and indexes its subtopologies by id in `parts`."""
 
     def __init__(self, value: StreamsGroupTopologyValue) -> None:
         self.value, self.epoch = value, value.epoch
@@ -29,17 +29,19 @@ class Topology:
         """All topics that must exist before the application can run."""
 
     def is_same(self, other: Topology) -> bool:
-        """The order of subtopologies does not matter; that of their topics does, as in Kafka."""
+        """Compare two topologies. As in Kafka, the order of subtopologies is ignored, but that of their
+        topics is not.
+        """
         return self.epoch == other.epoch and self.parts == other.parts
 
 
 def sources(part: Subtopology) -> list[str]:
-    """The topics that a subtopology reads."""
+    """Return the topics that a subtopology reads."""
     return [*part.source_topics, *(topic.name for topic in part.repartition_source_topics)]
 
 
 def requested_topology(topology: request.StreamsGroupHeartbeatRequest.Topology) -> Topology:
-    """The topology of a request. Raises STREAMS_INVALID_TOPOLOGY if two subtopologies have the same id."""
+    """Convert a request's topology. Raises STREAMS_INVALID_TOPOLOGY if two subtopologies have the same id."""
     value = StreamsGroupTopologyValue(
         epoch=topology.epoch,
         subtopologies=[
