@@ -204,12 +204,12 @@ class TimesByGroup:
     def of_streams(self, image: MetadataImage, group_id: str) -> StreamsValues:
         """Return a group's streams-specific settings."""
         name = self._resource(image, group_id)
-        found = self._streams.get(name)
-        if found is None:
+        cached = self._streams.get(name)
+        if cached is None:
             values = self._values(image, name)
             standbys, tags = values["streams.num.standby.replicas"], values["streams.rack.aware.assignment.tags"] or ()
             configs = {"num.standby.replicas": str(standbys), "rack.aware.assignment.tags": ",".join(tags)}
-            found = self._streams[name] = StreamsValues(
+            cached = self._streams[name] = StreamsValues(
                 values["streams.initial.rebalance.delay.ms"],
                 standbys,
                 tuple(tags),
@@ -217,7 +217,7 @@ class TimesByGroup:
                 values["streams.acceptable.recovery.lag"],
                 tuple((key, text) for key, text in configs.items() if text),
             )
-        return found
+        return cached
 
     def _resource(self, image: MetadataImage, group_id: str) -> str:
         """Return the cache key: the group id if the group has its own config, else "". Clear outdated caches."""

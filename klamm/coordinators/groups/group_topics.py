@@ -39,10 +39,10 @@ class GroupTopics:
         return xxh3_64(data) if data else 0
 
     def _hash(self, topic: TopicImage) -> int:
-        found = self._hashes.get(topic.name)
-        if found is None or found[0] is not topic:
-            found = self._hashes[topic.name] = topic, xxh3_64(self._description(topic))
-        return found[1]
+        cached = self._hashes.get(topic.name)
+        if cached is None or cached[0] is not topic:
+            cached = self._hashes[topic.name] = topic, xxh3_64(self._description(topic))
+        return cached[1]
 
     def _description(self, topic: TopicImage) -> bytes:
         """Serialize a topic's id, name, partitions and racks for hashing.

@@ -15,8 +15,8 @@ _SMALL_SET: Final = 32
 
 def shared_set(items: Iterable[T]) -> frozenset[T]:
     """Return a frozenset of `items`, interned if it is small. Even the smallest frozenset takes 216 bytes."""
-    found = frozenset(items)
-    return shared(found) if len(found) <= _SMALL_SET else found
+    frozen = frozenset(items)
+    return shared(frozen) if len(frozen) <= _SMALL_SET else frozen
 
 
 @lru_cache(_KEPT, typed=True)

@@ -35,7 +35,7 @@ def assign_shares(
     topics = list(dict.fromkeys(topic_id for member in specs for topic_id in member.topic_ids))
     if not topics:
         return {member_id: {} for member_id in members}
-    owned = [{topic_id: set(found) for topic_id, found in member.assignment.items()} for member in specs]
+    owned = [{topic_id: set(indexes) for topic_id, indexes in member.assignment.items()} for member in specs]
     if is_homogeneous:
         for own in owned:
             for topic_id in own.keys() - set(topics):

@@ -173,6 +173,6 @@ class MemberRequests:
         return errors.NONE
 
 
-def _differ(given: str | None, known: str | None) -> bool:
+def _differ(requested: str | None, current: str | None) -> bool:
     """Return whether a request's protocol differs from the group's. Clients before version 5 send None."""
-    return given != known and given is not None and known is not None
+    return requested != current and requested is not None and current is not None

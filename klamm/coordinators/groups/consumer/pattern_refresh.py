@@ -105,8 +105,8 @@ class PatternRefresh:
         self._running.discard(group_id)
         group = self._groups.get(group_id)
         if isinstance(group, ConsumerGroup):
-            found = set().union(*search.found.values())
-            hidden = frozenset(self._hidden_topics(context, found)) if found else frozenset()
+            matched = set().union(*search.found.values())
+            hidden = frozenset(self._hidden_topics(context, matched)) if matched else frozenset()
             self._store(changes, group, search, hidden)
         return changes.decide(None)
 
@@ -144,7 +144,7 @@ class _Search:
         return all(clock.monotonic_ms() < end_ms for _ in self._work)
 
     def _search(self, names: list[str]) -> Work[None]:
-        for text, found in self.found.items():
+        for text, matched in self.found.items():
             try:
                 pattern = yield from compile_pattern(text)
             except PatternError as error:  # from a log written by Kafka, which accepts larger regexes
@@ -152,7 +152,7 @@ class _Search:
                 continue
             for name in names:
                 if (yield from pattern.matches(name)):
-                    found.add(name)
+                    matched.add(name)
 
 
 def pattern_error(pattern: str) -> Work[KafkaError | None]:

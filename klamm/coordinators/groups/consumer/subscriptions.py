@@ -77,8 +77,8 @@ class Subscriptions:
             return all(self.names[name] == self.member_count for name in self.topics)
         if next(iter(self.patterns.values())) != self.member_count or self.names:
             return False
-        found = Counter(name for resolved in self.resolved.values() for name in resolved.topics)
-        return all(count == 1 for count in found.values())
+        pattern_counts = Counter(name for resolved in self.resolved.values() for name in resolved.topics)
+        return all(count == 1 for count in pattern_counts.values())
 
     def preferred_assignor(self, default: str) -> str:
         """Return the assignor that most members prefer, or `default` if no member names one."""

@@ -107,8 +107,8 @@ class OffsetTable:
         """Return the (topic, partition) pairs for which open transactions have written offsets."""
         if not self._pending:
             return frozenset()
-        found = [pending.get(group, _NO_OFFSETS) for pending in self._pending.values()]
-        return {(topic, index) for topics in found for topic, partitions in topics.items() for index in partitions}
+        tables = [pending.get(group, _NO_OFFSETS) for pending in self._pending.values()]
+        return {(topic, index) for topics in tables for topic, partitions in topics.items() for index in partitions}
 
     def partitions(self, group: str) -> Iterator[tuple[str, int]]:
         """Yield each (topic, partition) that has an offset in `group`: committed ones first, then pending ones."""
@@ -132,12 +132,12 @@ class OffsetTable:
 
     def partitions_of(self, group: str, topic: str, topic_ids: Set[bytes]) -> list[int]:
         """Return the partitions of `topic` whose committed or pending offset in `group` has one of `topic_ids`."""
-        found: dict[int, None] = {}
+        indexes: dict[int, None] = {}
         for table in (self._committed, *self._pending.values()):
             for index, offset in table.get(group, _NO_OFFSETS).get(topic, {}).items():
                 if offset.topic_id in topic_ids:
-                    found[index] = None
-        return list(found)
+                    indexes[index] = None
+        return list(indexes)
 
     def contents(self) -> dict[tuple[str, str, int], tuple[int, int, str, int, int, bytes]]:
         """Return all committed offsets without their `order` field, for comparing two tables."""

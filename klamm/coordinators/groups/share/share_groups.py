@@ -107,8 +107,8 @@ class ShareGroups:
         A retry must use -1 like the first attempt did, even though the topic is no longer new to the group by then.
         """
         starts: dict[bytes, dict[int, int]] = {}
-        for topic_id, found in offsets.items():
-            for index, offset in found.items():
+        for topic_id, by_partition in offsets.items():
+            for index, offset in by_partition.items():
                 key = SharePartitionKey(group_id, topic_id, index)
                 if offset < 0:
                     self._new.add(key)
@@ -253,9 +253,9 @@ class ShareGroups:
             topics=[
                 _DeletedTopic(
                     topic_id=topic_id,
-                    partitions=[_DeletedTopic.PartitionData(partition=index) for index in sorted(found)],
+                    partitions=[_DeletedTopic.PartitionData(partition=index) for index in sorted(indexes)],
                 )
-                for topic_id, found in partitions.items()
+                for topic_id, indexes in partitions.items()
             ],
         )
 

@@ -209,7 +209,7 @@ class ShareHeartbeat:
             return member
         # The target may be older than the subscription.
         topic_ids = self._topics.ids(member.topics)
-        assigned = {topic_id: found for topic_id, found in (target or NOTHING).items() if topic_id in topic_ids}
+        assigned = {topic_id: indexes for topic_id, indexes in (target or NOTHING).items() if topic_id in topic_ids}
         placed = member._replace(assigned=assigned)
         if target_epoch != member.epoch:
             placed = placed._replace(epoch=target_epoch, previous_epoch=member.epoch)
@@ -230,8 +230,8 @@ class ShareHeartbeat:
             specs[member_id] = MemberSpec(topic_ids[names].keys(), group.targets.get(member_id, NOTHING))
         by_id = self._topics.image.topics.by_id
         partitions = {
-            topic_id: sorted(index for index in found if index in by_id[topic_id].partitions)
-            for topic_id, found in group.partitions.initialized.items()
+            topic_id: sorted(index for index in indexes if index in by_id[topic_id].partitions)
+            for topic_id, indexes in group.partitions.initialized.items()
             if topic_id in by_id
         }
         return assign_shares(specs, partitions, is_homogeneous=len(topic_ids) == 1)
@@ -254,8 +254,8 @@ class ShareHeartbeat:
             changes.records.append(records.partitions_record(group_id, partitions, topics))
         initializing, initialized, _ = group.partitions
         return {
-            topic_id: dict.fromkeys(sorted(found), 0 if topic_id in initialized or topic_id in initializing else -1)
-            for topic_id, found in missing.items()
+            topic_id: dict.fromkeys(sorted(indexes), 0 if topic_id in initialized or topic_id in initializing else -1)
+            for topic_id, indexes in missing.items()
         }
 
     def _known_partitions(self, group: ShareGroup) -> ByTopic:
@@ -267,8 +267,8 @@ class ShareHeartbeat:
         since_ms = self._clock.time_ms() - self._settings.initialize_retry_interval_ms
         requested_ms = self._requested_ms.get(group.group_id, {})
         recent = {
-            topic_id: found
-            for topic_id, found in partitions.initializing.items()
+            topic_id: indexes
+            for topic_id, indexes in partitions.initializing.items()
             if requested_ms.get(topic_id, since_ms) > since_ms
         }
         return joined(partitions.initialized, recent)

@@ -86,7 +86,9 @@ class ShareOffsets:
         if not isinstance(group, ShareGroup):
             return NO_PARTITIONS
         return {
-            topic_id: found for topic_id, found in group.partitions.initialized.items() if topic_id in self._image.by_id
+            topic_id: indexes
+            for topic_id, indexes in group.partitions.initialized.items()
+            if topic_id in self._image.by_id
         }
 
     # Initialization
@@ -129,7 +131,7 @@ class ShareOffsets:
             for partition, row in zip(requested.partitions, rows, strict=True):
                 if topic is not None and not row.error_code:
                     offsets.setdefault(topic.topic_id, {})[partition.partition_index] = partition.start_offset
-        partitions = {topic_id: frozenset(found) for topic_id, found in offsets.items()}
+        partitions = {topic_id: frozenset(starts) for topic_id, starts in offsets.items()}
         records = self._records(group, group.partitions.begin_initializing(partitions)) if partitions else []
         response = AlterShareGroupOffsetsResponse(error_code=errors.NONE, responses=list(topics.values()))
         return Decision(Altering(response, offsets, group.epoch), records)
@@ -177,8 +179,8 @@ class ShareOffsets:
             return Decision(NO_PARTITIONS)
         known, by_id = group.partitions, self._image.by_id
         again = {topic_id: frozenset(by_id[topic_id].partitions) for topic_id in known.deleting if topic_id in by_id}
-        found = joined(joined(known.initialized, known.initializing), again)
-        return Decision(found, self._records(group, SharePartitions(deleting=frozenset(found))))
+        partitions = joined(joined(known.initialized, known.initializing), again)
+        return Decision(partitions, self._records(group, SharePartitions(deleting=frozenset(partitions))))
 
     # Background deletions
 

@@ -42,7 +42,7 @@ class SharePartitions(NamedTuple):
     def begin_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
         """Mark topics as deleting."""
         ids = frozenset(topic_ids)
-        initialized = {topic_id: found for topic_id, found in self.initialized.items() if topic_id not in ids}
+        initialized = {topic_id: indexes for topic_id, indexes in self.initialized.items() if topic_id not in ids}
         return self._replace(initialized=initialized, deleting=self.deleting | ids)
 
     def end_deleting(self, topic_ids: Iterable[bytes]) -> SharePartitions:
@@ -52,8 +52,8 @@ class SharePartitions(NamedTuple):
     def forget(self, topic_ids: Set[bytes]) -> SharePartitions:
         """Drop topics that were deleted from the cluster. The share coordinator removes their state by itself."""
         return SharePartitions(
-            {topic_id: found for topic_id, found in self.initializing.items() if topic_id not in topic_ids},
-            {topic_id: found for topic_id, found in self.initialized.items() if topic_id not in topic_ids},
+            {topic_id: indexes for topic_id, indexes in self.initializing.items() if topic_id not in topic_ids},
+            {topic_id: indexes for topic_id, indexes in self.initialized.items() if topic_id not in topic_ids},
             self.deleting - topic_ids,
         )
 
@@ -68,16 +68,16 @@ def joined(one: ByTopic, other: ByTopic) -> ByTopic:
 
 def without(one: ByTopic, other: ByTopic) -> ByTopic:
     """Return the partitions that are in `one` but not in `other`."""
-    rest = {topic_id: frozenset(found) - frozenset(other.get(topic_id, ())) for topic_id, found in one.items()}
-    return {topic_id: found for topic_id, found in rest.items() if found}
+    rest = {topic_id: frozenset(indexes) - frozenset(other.get(topic_id, ())) for topic_id, indexes in one.items()}
+    return {topic_id: indexes for topic_id, indexes in rest.items() if indexes}
 
 
 def uninitialized(topics: TopicsImage, names: Iterable[str], known: ByTopic) -> ByTopic:
     """Return the partitions of the named topics that are not in `known`. Topics that do not exist are skipped."""
-    found = {}
+    missing = {}
     for name in names:
         topic = topics.by_name.get(name)
         # This runs on every heartbeat. All known partitions exist, so comparing the counts is enough.
         if topic is not None and len(known.get(topic.topic_id, ())) < len(topic.partitions):
-            found[topic.topic_id] = frozenset(topic.partitions) - frozenset(known.get(topic.topic_id, ()))
-    return found
+            missing[topic.topic_id] = frozenset(topic.partitions) - frozenset(known.get(topic.topic_id, ()))
+    return missing

@@ -101,8 +101,8 @@ def partitions_record(group_id: str, partitions: SharePartitions, topics: Topics
 
     def rows(by_topic: ByTopic) -> list[s.TopicPartitionsInfo]:
         return [
-            s.TopicPartitionsInfo(topic_id=topic_id, topic_name=name(topic_id), partitions=sorted(found))
-            for topic_id, found in by_topic.items()
+            s.TopicPartitionsInfo(topic_id=topic_id, topic_name=name(topic_id), partitions=sorted(indexes))
+            for topic_id, indexes in by_topic.items()
         ]
 
     value = s.ShareGroupStatePartitionMetadataValue(

@@ -19,15 +19,15 @@ def endpoint_rows(
 ) -> list[EndpointRow]:
     """Return an entry for each member with an endpoint. `member` is new or updated, and may replace a static member."""
     replaced = group.static_member(member.instance_id)
-    others = [its for its in group.members.values() if its.member_id != member.member_id and its is not replaced]
+    others = [peer for peer in group.members.values() if peer.member_id != member.member_id and peer is not replaced]
     return [
         EndpointRow(
-            user_endpoint=Endpoint(host=its.endpoint[0], port=its.endpoint[1]),
-            active_partitions=list(_partitions(its.assigned.active, topology, topics)),
-            standby_partitions=list(_partitions(its.assigned.standby, topology, topics)),
+            user_endpoint=Endpoint(host=peer.endpoint[0], port=peer.endpoint[1]),
+            active_partitions=list(_partitions(peer.assigned.active, topology, topics)),
+            standby_partitions=list(_partitions(peer.assigned.standby, topology, topics)),
         )
-        for its in (*others, member)
-        if its.endpoint is not None
+        for peer in (*others, member)
+        if peer.endpoint is not None
     ]
 
 

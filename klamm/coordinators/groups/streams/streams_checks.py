@@ -41,8 +41,8 @@ def check_request(request: StreamsGroupHeartbeatRequest) -> None:
         require(request.instance_id is not None, "InstanceId can't be null.")
     else:
         require(epoch > STATIC_LEAVE, f"MemberEpoch is {epoch}, but must be greater than or equal to -2.")
-    given = [getattr(request, field) is not None for field, _ in _ROLES]
-    require(all(given) or not any(given), "If one task-type is non-null, all must be non-null.")
+    is_set = [getattr(request, field) is not None for field, _ in _ROLES]
+    require(all(is_set) or not any(is_set), "If one task-type is non-null, all must be non-null.")
     require(epoch == JOINS or topology is None, "Topology can only be provided when (re-)joining.")
 
 

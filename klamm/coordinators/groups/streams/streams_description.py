@@ -110,4 +110,4 @@ def _assignment(tasks: Tasks) -> Assignment:
 
 
 def _rows(tasks: TaskSet) -> list[TaskIds]:
-    return [TaskIds(subtopology_id=name, partitions=found) for name, found in by_subtopology(tasks).items()]
+    return [TaskIds(subtopology_id=name, partitions=partitions) for name, partitions in by_subtopology(tasks).items()]

@@ -130,10 +130,10 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         """The processes that own each task."""
         if self._holders is not None:
             return self._holders
-        found = TaskHolders()
+        holders = TaskHolders()
         for member in self.members.values():
-            _hold(found, member)
-        return found
+            _hold(holders, member)
+        return holders
 
     def static_member(self, instance_id: str | None) -> StreamsMember | None:
         member_id = None if instance_id is None else self.static_members.get(instance_id)

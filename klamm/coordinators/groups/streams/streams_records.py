@@ -157,7 +157,7 @@ def target_record(group_id: str, member_id: str, tasks: Tasks) -> CoordinatorRec
 def _target(tasks: TaskSet) -> list[s.TaskIds]:
     if not tasks:
         return []  # the usual case for standby and warm-up tasks
-    return [s.TaskIds(subtopology_id=name, partitions=found) for name, found in by_subtopology(tasks).items()]
+    return [s.TaskIds(subtopology_id=name, partitions=partitions) for name, partitions in by_subtopology(tasks).items()]
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:

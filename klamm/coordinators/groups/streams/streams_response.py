@@ -72,7 +72,7 @@ def heartbeat_response(
 
 
 def _rows(tasks: TaskSet) -> list[TaskIds]:
-    return [TaskIds(subtopology_id=name, partitions=found) for name, found in by_subtopology(tasks).items()]
+    return [TaskIds(subtopology_id=name, partitions=partitions) for name, partitions in by_subtopology(tasks).items()]
 
 
 def statuses(
@@ -86,9 +86,9 @@ def statuses(
 
     `delay` names the setting that is delaying the assignment, if any.
     """
-    found: list[tuple[int, str]] = []
+    problems: list[tuple[int, str]] = []
     if group.topology is not None and member.topology_epoch < group.topology.epoch:
-        found.append(
+        problems.append(
             (
                 _STALE_TOPOLOGY,
                 f"The member's topology epoch {member.topology_epoch} is behind the group's topology epoch "
@@ -96,11 +96,11 @@ def statuses(
             )
         )
     if delay:
-        found.append((_DELAYED, f"Assignment delayed due to the configured {delay}."))
+        problems.append((_DELAYED, f"Assignment delayed due to the configured {delay}."))
     if configured.problem is not None:
-        found.append(configured.problem)
+        problems.append(configured.problem)
     if group.shutdown_member_id is not None:
-        found.append(
+        problems.append(
             (
                 _SHUTDOWN,
                 f"Streams group member {group.shutdown_member_id} encountered a fatal error and requested a shutdown "
@@ -108,11 +108,11 @@ def statuses(
             )
         )
     if missing := [tag for tag in required_tags if tag not in dict(member.client_tags)]:
-        found.append(
+        problems.append(
             (
                 _MISSING_TAGS,
                 f"Missing required client tags for rack-aware standby assignment: [{', '.join(missing)}]. Configure "
                 "them via 'client.tag.<tagKey>' in your Streams config.",
             )
         )
-    return [Status(status_code=code, status_detail=detail) for code, detail in found]
+    return [Status(status_code=code, status_detail=detail) for code, detail in problems]

@@ -216,15 +216,15 @@ class _Assignment:
 
 def _with_state(members: Mapping[str, TaskMember]) -> dict[Task, Sequence[str]]:
     """Map each task to the members that have some of its state: standbys first, then those that only report offsets."""
-    found: dict[Task, list[tuple[bool, int, str]]] = {}
+    candidates: dict[Task, list[tuple[bool, int, str]]] = {}
     for member_id, member in members.items():
         standbys = member.assigned.standby | member.assigned.warmup
         for task in standbys:
-            found.setdefault(task, []).append((False, -member.offsets.get(task, 0), member_id))
+            candidates.setdefault(task, []).append((False, -member.offsets.get(task, 0), member_id))
         for task, offset in member.offsets.items():
             if task not in standbys:
-                found.setdefault(task, []).append((True, -offset, member_id))
-    return {task: [row[2] for row in sorted(rows, key=lambda row: row[:2])] for task, rows in found.items()}
+                candidates.setdefault(task, []).append((True, -offset, member_id))
+    return {task: [row[2] for row in sorted(rows, key=lambda row: row[:2])] for task, rows in candidates.items()}
 
 
 def _by_partition(task: Task) -> tuple[int, str]:

@@ -61,7 +61,7 @@ def reconciled(member: StreamsMember, target: Target, owned: Tasks | None, holde
     kept = Tasks(kept.active, kept.standby | has.standby & waiting, kept.warmup | has.warmup & waiting)
     if must_revoke:
         return _moved(member, epoch, MemberState.UNREVOKED, kept, revoking)
-    is_waiting = any(its - own - got for its, own, got in zip(wanted, has, free, strict=True))
+    is_waiting = any(desired - own - got for desired, own, got in zip(wanted, has, free, strict=True))
     assigned = Tasks(*(own | got for own, got in zip(kept, free, strict=True)))
     state = MemberState.UNRELEASED if is_waiting else MemberState.STABLE
     return _moved(member, target.epoch, state, assigned, NO_TASKS)
@@ -71,8 +71,8 @@ def _free(member: StreamsMember, wanted: Tasks, holders: TaskHolders) -> Tasks:
     """Return the wanted tasks that the member does not have in that role yet, and can take now."""
     return Tasks(
         *(
-            frozenset(task for task in its - own if _is_free(member, role, task, holders))
-            for role, (its, own) in enumerate(zip(wanted, member.assigned, strict=True))
+            frozenset(task for task in target - own if _is_free(member, role, task, holders))
+            for role, (target, own) in enumerate(zip(wanted, member.assigned, strict=True))
         )
     )
 

@@ -26,10 +26,10 @@ class Tasks(NamedTuple):
 
     def shares(self, other: Tasks) -> bool:
         """Return whether this and `other` have a task in common in the same role."""
-        return any(own & its for own, its in zip(self, other, strict=True))
+        return any(own & theirs for own, theirs in zip(self, other, strict=True))
 
     def has_all(self, other: Tasks) -> bool:
-        return all(own >= its for own, its in zip(self, other, strict=True))
+        return all(own >= theirs for own, theirs in zip(self, other, strict=True))
 
 
 NO_TASKS: Final = Tasks()
@@ -49,13 +49,13 @@ class TaskHolders:
         return self._processes[role].get(task, frozenset())
 
     def add(self, tasks: Tasks, process_id: str) -> None:
-        for held, its in zip(self._processes, tasks, strict=True):
-            for task in its:
+        for held, role_tasks in zip(self._processes, tasks, strict=True):
+            for task in role_tasks:
                 held.setdefault(task, set()).add(process_id)
 
     def remove(self, tasks: Tasks, process_id: str) -> None:
-        for held, its in zip(self._processes, tasks, strict=True):
-            for task in its:
+        for held, role_tasks in zip(self._processes, tasks, strict=True):
+            for task in role_tasks:
                 processes = held.get(task, set())
                 processes.discard(process_id)
                 if not processes:
@@ -73,13 +73,13 @@ class TaskRow(Protocol):
 
 
 def task_set(rows: Iterable[TaskRow]) -> TaskSet:
-    found = [(row.subtopology_id, partition) for row in rows for partition in row.partitions]
-    return frozenset(found) if found else NONE  # even an empty frozenset takes 216 bytes
+    tasks = [(row.subtopology_id, partition) for row in rows for partition in row.partitions]
+    return frozenset(tasks) if tasks else NONE  # even an empty frozenset takes 216 bytes
 
 
 def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
     """Group tasks by subtopology, with sorted ids and partitions."""
-    found: dict[str, list[int]] = {}
+    grouped: dict[str, list[int]] = {}
     for name, partition in sorted(tasks):
-        found.setdefault(name, []).append(partition)
-    return found
+        grouped.setdefault(name, []).append(partition)
+    return grouped

@@ -64,10 +64,10 @@ def requested_topology(topology: request.StreamsGroupHeartbeatRequest.Topology) 
             for part in topology.subtopologies
         ],
     )
-    found = Topology(value)
-    if len(found.parts) < len(value.subtopologies):
+    converted = Topology(value)
+    if len(converted.parts) < len(value.subtopologies):
         raise KafkaError(errors.STREAMS_INVALID_TOPOLOGY, "Each subtopology must have an id of its own.")
-    return found
+    return converted
 
 
 def _topics(topics: Iterable[request.TopicInfo]) -> list[TopicInfo]:
