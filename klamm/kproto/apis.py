@@ -1,6 +1,6 @@
-"""All APIs: key, name, versions, and who serves them. A static table, so that ApiVersions needs no message classes.
+"""A static table of all APIs with their keys, versions and listeners. ApiVersions uses it to avoid importing messages.
 
-Source: the API keys of Kafka 4.4. Only its stable versions, without APIs that have none.
+The source is the ApiKeys class of Kafka 4.4. Only stable versions are listed, and APIs that have none are left out.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ CONTROLLER: Final = 2
 
 
 class Api(NamedTuple):
-    """One API. `flexible`: its first version with request header 2 and compact fields (KIP-482), or -1."""
+    """An API and its version range. `flexible` is its first flexible version (KIP-482), or -1 if it has none."""
 
     key: int
     name: str
@@ -25,11 +25,11 @@ class Api(NamedTuple):
     forwardable: bool
 
     def request_header_version(self, version: int) -> int:
-        """2 if the body is flexible, else 1."""
+        """Return 2 if this API version is flexible, otherwise 1."""
         return 2 if 0 <= self.flexible <= version else 1
 
     def response_header_version(self, version: int) -> int:
-        """1 if the body is flexible, else 0. Responses to ApiVersions always have header 0 (KIP-511)."""
+        """Return 1 if this API version is flexible, otherwise 0. ApiVersions always uses header 0 (KIP-511)."""
         return 1 if 0 <= self.flexible <= version and self.key != API_VERSIONS else 0
 
 

@@ -1,4 +1,4 @@
-"""The header of a record batch: positions of the fields, flags, and the tuple `Batch` with all fields."""
+"""The record batch header: field positions, attribute flags, and the `Batch` tuple."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ CONTROL_KRAFT_VOTERS: Final = 6
 
 
 class Batch(NamedTuple):
-    """The header of a batch and a view of all its bytes. Only size and magic are checked.
+    """A batch's header fields and a view of all its bytes. Only its size and magic have been checked.
 
-    A message of version 0 or 1 is shown as a batch with Kafka's placeholders: no producer, no epoch, `count` -1 and
-    `base_timestamp` -1.
+    A legacy message (magic 0 or 1) is represented as a batch with Kafka's placeholders: no producer, no epoch, and -1
+    for `count` and `base_timestamp`.
     """
 
     base_offset: int
@@ -89,7 +89,7 @@ class Batch(NamedTuple):
 
     @property
     def last_offset(self) -> int:
-        """The offset of the last record, also if compaction removed that."""
+        """The offset of the last record, even if compaction has removed that record."""
         return self.base_offset + self.last_offset_delta
 
     @property
@@ -113,26 +113,26 @@ class Batch(NamedTuple):
 
     @property
     def is_log_append_time(self) -> bool:
-        """All records have the batch's max timestamp. Otherwise each has its own (create time)."""
+        """Whether the batch uses LogAppendTime, in which case `max_timestamp` applies to all its records."""
         return self.attributes & LOG_APPEND_TIME != 0
 
     @property
     def is_transactional(self) -> bool:
-        """Part of a transaction."""
+        """Whether the batch is part of a transaction."""
         return self.attributes & TRANSACTIONAL != 0
 
     @property
     def is_control(self) -> bool:
-        """Contains control records, which clients do not see."""
+        """Whether the batch contains control records, which applications do not see."""
         return self.attributes & CONTROL != 0
 
     @property
     def delete_horizon_ms(self) -> int | None:
-        """When compaction can remove tombstones and markers (KIP-534). The base timestamp's field has it."""
+        """The time after which compaction may remove tombstones and markers (KIP-534), stored in `base_timestamp`."""
         return self.base_timestamp if self.attributes & DELETE_HORIZON else None
 
 
 def add_sequence(sequence: int, increment: int) -> int:
-    """`sequence` + `increment`; sequence numbers wrap from 2147483647 to 0."""
+    """Add `increment` to a sequence number, wrapping from 2147483647 to 0."""
     total = sequence + increment
     return total if total <= 0x7FFFFFFF else total - 0x80000000

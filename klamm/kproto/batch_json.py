@@ -1,6 +1,7 @@
-"""Record batches as a JSON object, to read and to compare with the result of Kafka's reader.
+"""Converts record batches to JSON, for inspection and for comparison with the output of Kafka's reader.
 
-Byte strings are standard base64, hashes and payloads lower-case hex. Damage is part of the result, never an exception.
+Byte strings are standard base64, and hashes and payloads are lower-case hex. Corruption is reported in the result,
+never raised.
 """
 
 from __future__ import annotations
@@ -18,13 +19,14 @@ PAYLOAD_HEX_BYTES_MAX: Final = 20_000
 
 
 def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> dict[str, Any]:
-    """The batches and records of `buffer`, or where and how it is damaged.
+    """Describe the batches and records in `buffer`, or where and how it is corrupt.
 
-    Readable: `magic` (-1 when versions are mixed, None without batches), `compression` of the first batch, `batches`,
-    `records`, `valid` true. Damaged: `valid` false, `error` (the name of the exception that Kafka's reader raises),
-    `stage` ("batches": splitting the buffer, "ensure-valid": size and CRC, "records": reading records),
-    `batches_seen` and `records_seen` before the damage, and `message`. As for Kafka's reader, an incomplete last batch
-    is not damage.
+    If the buffer is readable, the result has `valid` true, `batches`, `records`, the first batch's `compression`, and
+    `magic` (-1 for mixed versions, None without batches).
+
+    If it is corrupt, the result has `valid` false, `message`, `error` (the exception that Kafka's reader raises),
+    `batches_seen` and `records_seen` before the corruption, and `stage`: "batches" for splitting the buffer,
+    "ensure-valid" for size and CRC, or "records". As in Kafka, an incomplete last batch is not an error.
     """
     shown: list[dict[str, Any]] = []
     flat: list[dict[str, Any]] = []

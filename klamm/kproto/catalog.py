@@ -234,7 +234,7 @@ _MODULES = {name: module for module, names in _FILES.items() for name in names}
 
 
 def message_class(name: str) -> type[Message]:
-    """The class with a name of Kafka's schemas, such as `FetchRequest`. Raises KeyError."""
+    """Return the message class with this name from Kafka's schemas, such as `FetchRequest`. Raises KeyError."""
     module = _MODULES.get(name)
     if module is None:
         api = name.removesuffix("Request").removesuffix("Response")
@@ -246,10 +246,10 @@ def message_class(name: str) -> type[Message]:
 
 
 def message_names() -> list[str]:
-    """The names of all messages, in alphabetical order."""
+    """Return the names of all message classes, in alphabetical order."""
     return sorted([*_MODULES, *(f"{api}{side}" for api in API_MODULES for side in ("Request", "Response"))])
 
 
 def names_in(file: str) -> tuple[str, ...]:
-    """The names of the messages in a file other than those of APIs, such as `group_records`. Raises KeyError."""
+    """Return the message names in a non-API module, such as "formats.group_records". Raises KeyError."""
     return _FILES[file]

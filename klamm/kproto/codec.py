@@ -53,7 +53,7 @@ _step_encoders: dict[tuple[type[Struct], int], Callable[..., Any]] = {}
 def decode_in_steps(
     cls: type[Struct], data: RecordBytes, position: int, version: int
 ) -> Generator[None, None, tuple[Any, int]]:
-    """`cls.decode_from` for large messages: a generator that yields several times per millisecond."""
+    """Decode a large message like `cls.decode_from`, as a generator that yields several times per millisecond."""
     decoder = _step_decoders.get((cls, version))
     if decoder is None:
         _check_version(cls, version)
@@ -62,9 +62,10 @@ def decode_in_steps(
 
 
 def encode_in_steps(message: Struct, parts: list[RecordBytes], version: int) -> Generator[None, None, None]:
-    """`message.encode_to` as a generator that yields several times per millisecond. `parts` can be emptied meanwhile.
+    """Encode a large message like `message.encode_to`, as a generator that yields several times per millisecond.
 
-    Elements of arrays of structs can be bytes, and such an array can be `EncodedElements`.
+    The caller may drain `parts` between steps. An array of structs may contain pre-encoded bytes, or be an
+    `EncodedElements`.
     """
     cls = type(message)
     encoder = _step_encoders.get((cls, version))
@@ -75,7 +76,7 @@ def encode_in_steps(message: Struct, parts: list[RecordBytes], version: int) -> 
 
 
 class EncodedElements:
-    """An array of encoded elements, with many in each chunk. Only `encode_in_steps` accepts it."""
+    """An array whose elements are already encoded, many per chunk. Only `encode_in_steps` accepts it."""
 
     def __init__(self) -> None:
         self.chunks: list[bytes] = []
@@ -87,7 +88,7 @@ class EncodedElements:
         self.chunks.append(chunk)
 
     def join(self) -> None:
-        """Join all chunks."""
+        """Merge all chunks into one."""
         self.chunks = [b"".join(self.chunks)]
 
     def __len__(self) -> int:

@@ -1,8 +1,7 @@
-"""Generates the decoder of a message version: adjacent fixed-width fields are one `struct` call, arrays are loops.
+"""Generates the decoder for a message version. Adjacent fixed-width fields become one `struct` call, and arrays loops.
 
-Nothing is allocated for a count or length before the bytes are read, and every element takes at least one byte. So time
-and memory are proportional to the size of the input. The limits for arrays and tagged fields are those of Kafka's
-reader.
+Nothing is allocated for a count or length before its bytes are read, and every element takes at least one byte, so time
+and memory are O(input size). The limits for arrays and tagged fields are the same as in Kafka's reader.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from klamm.kproto.fields import MISSING, Field, RecordBytes, Struct, UnknownTags
 
 
 def _replace_malformed(error: UnicodeError) -> tuple[str, int]:
-    """Replace each malformed part of a string by U+FFFD. As in Java, an encoded surrogate is one part, not three."""
+    """Replace a malformed UTF-8 sequence with U+FFFD. As in Java, an encoded surrogate yields one, not three."""
     assert isinstance(error, UnicodeDecodeError)
     data, start = error.object, error.start
     if data[start] != 0xED or not 0xA0 <= int.from_bytes(data[start + 1 : start + 2]) <= 0xBF:
@@ -59,9 +58,9 @@ def read_uvarint(data: RecordBytes, position: int) -> tuple[int, int]:
 
 
 def _read_length(data: RecordBytes, position: int) -> tuple[int, int]:
-    """Read a compact length plus one. Everything that Kafka's reader treats as null gives a number below 1."""
+    """Read a compact length, which is the length plus one. Whatever Kafka reads as null gives a result below 1."""
     value = data[position]
-    if value > 127 and (byte := data[position + 1]) < 128:  # two bytes: most calls
+    if value > 127 and (byte := data[position + 1]) < 128:  # fast path for two bytes, the most common case
         return value + (byte << 7) - 128, position + 2
     value, position = _raw_uvarint(data, position)
     # 2^31 is not null: subtracting one from the smallest int32 gives the largest.
@@ -93,7 +92,7 @@ def _read_string(data: RecordBytes, position: int, name: str, is_nullable: bool)
 
 
 def _elements(count: int, left_bytes: int, name: str, is_nullable: bool) -> range | None:
-    """Check the number of elements of an array. None: it is null."""
+    """Validate an array's element count and return it as a range, or None for a null array."""
     if count < 0:
         if is_nullable:
             return None
@@ -143,7 +142,7 @@ def _read_tags(struct_: Struct, data: RecordBytes, position: int) -> int:
 
 
 def _read_tags_in_steps(struct_: Struct, data: RecordBytes, position: int) -> Generator[None, None, int]:
-    """`_read_tags` in steps: a request can have thousands of sections with thousands of tags."""
+    """Read a tag section in steps, because a request can have thousands of sections with thousands of tags each."""
     count, position = read_tag_count(data, position)
     found: UnknownTags | None = None
     for at in range(count):
@@ -162,8 +161,8 @@ def _short() -> ProtocolError:
 
 
 _SCOPE: dict[str, Any] = {
-    # By the first byte of a compact length: the size of the value with that byte, or the elements of the array.
-    # Null and longer lengths have 0 and None.
+    # Lookup tables indexed by the first byte of a compact length. SIZES has the value's size including that byte, and
+    # RANGES has the array's index range. For null and multi-byte lengths, they have 0 and None.
     "SIZES": (*range(128), *[0] * 128),
     "RANGES": (None, *map(range, range(127)), *[None] * 128),
     "uvarint": read_uvarint,
@@ -186,13 +185,13 @@ _BLOBS: Final = {
     "bytes": ("b'' + b[{}]", "read_bytes(b"),  # several times as fast as bytes()
     "RecordBytes": ("m[{}]", "read_slice(m"),
 }
-"""The expression for a slice as a value of each type, and the start of the call that reads any compact one."""
+"""For each type: the expression that converts a slice, and the start of the slow-path call for compact lengths."""
 
 
 class Decoder(Source):
     """Generates `decode(b, p) -> (message, position)`, or a generator function with that result.
 
-    Slices are not checked: after one that is too long, the next read fails, or the check at the end.
+    Slices are not bounds-checked. If one overruns the data, the next read or the final check fails.
     """
 
     method = "unpack_from"
@@ -208,7 +207,7 @@ class Decoder(Source):
         return self._function("def decode(b, p):")
 
     def _compile_tags(self, cls: type[Struct]) -> Callable[..., Any]:
-        """The function for a tag section of a struct; it returns the position."""
+        """Compile the function that decodes a struct's tag section and returns the new position."""
         self.known_tags(cls, "o")
         self.line("return p")
         return self._function("def decode_tags(o, b, p):", cls)
@@ -299,7 +298,7 @@ class Decoder(Source):
             self.blob(field, target)
 
     def open_null_case(self, field: Field, target: str, test: str) -> int:
-        """Emit the branch for null and begin the branch for other values. Returns the number of new levels."""
+        """Emit the null check and open the non-null branch. Return how many indentation levels this added."""
         if not field.nullable_in(self.version):
             self.line(f"if {test}: raise bad_null({field.name!r})")
             return 0
@@ -325,7 +324,7 @@ class Decoder(Source):
         self.depth -= opened
 
     def array_range(self, field: Field) -> None:
-        """Emit code that reads the length of an array as the range `r`; None for null."""
+        """Emit code that reads an array's length into the range `r`, which is None for a null array."""
         is_nullable = field.nullable_in(self.version)
         if self.flexible:
             self.flush()

@@ -1,10 +1,10 @@
-"""The common parts of the code generators for decoders and encoders: formats, errors, and `Source`.
+"""Code shared by the decoder and encoder generators: formats, errors, and the `Source` builder.
 
-Generated code uses short names: `b` data, `p` position, `o` message, `n` length, `r` range of
-an array, `c` number of elements. It is added to `linecache`, so tracebacks and debuggers show it.
+Generated code uses short names: `b` for the data, `p` the position, `o` the message, `n` a length, `r` an array's
+range, and `c` the element count. It is added to `linecache`, so tracebacks and debuggers show it.
 
-Compiling is part of the start, and takes time for each word. So only the usual cases are in the generated code: long
-values call a function, and the code for tagged fields is compiled when a message has one.
+Compile time adds to startup and grows with the size of the code, so only common cases are inlined. Long values call a
+helper, and the code for tagged fields is compiled when a message first has one.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ FIXED = {
 }
 STRING_LIMIT = 32767
 ELEMENTS_MAX = 1_000_000
-"""Elements of an array that is read."""
+"""The maximum number of elements in a decoded array."""
 TAGS_MAX = 10_000
-"""Tagged fields of a struct that is read."""
+"""The maximum number of tagged fields in a decoded struct."""
 STEP_ELEMENTS = 128
-"""Elements of arrays between two yields; a power of 2."""
+"""The number of array elements between two yields. It must be a power of 2."""
 STEP_NUMBERS = 16384
-"""The same for arrays of numbers, which are read and written many at a time."""
+"""The number of elements between two yields in numeric arrays, which are packed and unpacked in bulk."""
 
 
 def bad_null(name: str) -> ProtocolError:
@@ -48,7 +48,7 @@ def bad_length(name: str, length: int) -> ProtocolError:
 
 
 class ArrayLayouts(dict[int, Callable[..., Any]]):
-    """Number of elements -> function that packs or unpacks an array of them. Those for short arrays are cached."""
+    """Maps an element count to the function that packs or unpacks such an array. Small counts are cached."""
 
     __slots__ = ("_code", "_method")
 
@@ -74,7 +74,7 @@ class Source:
     _arrays: dict[tuple[str, str], ArrayLayouts] = {}
 
     def __init__(self, cls: type[Struct], version: int, scope: dict[str, Any], in_steps: bool) -> None:
-        """`in_steps`: generate a generator function that yields after every `STEP_ELEMENTS` array elements."""
+        """With `in_steps`, the generated function is a generator that yields every `STEP_ELEMENTS` array elements."""
         self.cls, self.version, self.in_steps = cls, version, in_steps
         self.flexible = cls.__schema__.is_flexible(version)
         self.lines: list[str] = []
@@ -111,7 +111,10 @@ class Source:
         return name
 
     def layout(self, formats: list[str]) -> tuple[str, int]:
-        """The name of the function that packs or unpacks these fields together, and their total width."""
+        """Bind a function that packs or unpacks these fields in one call.
+
+        Return its name and the fields' total size.
+        """
         layout = struct.Struct(">" + "".join(formats))
         name = f"{self.method}_{''.join(formats)}".replace("?", "B_")
         self.scope[name] = getattr(layout, self.method)
@@ -122,7 +125,7 @@ class Source:
         return self.constant("L", known)
 
     def later(self, compile_: Callable[[], Callable[..., Any]]) -> str:
-        """The name of a function that is compiled when it is first called."""
+        """Bind a function that is compiled on its first call, and return its name."""
         name, scope = self.fresh("T"), self.scope
 
         def first_call(*arguments: Any) -> Any:
@@ -133,9 +136,9 @@ class Source:
         return name
 
     def finish(self, header: str, last: str, part: type[Struct] | None = None) -> Callable[..., Any]:
-        """Compile the lines between `header` and `last`, its `except` clause. Returns the function.
+        """Compile the collected lines into a function with the signature `header` and the `except` clause `last`.
 
-        `part`: the struct that it is for, if that is not the message.
+        `part` is the struct that the function handles, if that is not the message itself.
         """
         name = header[4 : header.index("(")]
         begin = ["    c = 0", "    if c: yield"] if self.in_steps else []

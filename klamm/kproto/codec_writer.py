@@ -1,8 +1,10 @@
-"""Generates the encoder of a message version: adjacent fixed-width fields are one `struct` call, arrays are loops,
-and all chunks between two loops are added as one tuple.
+"""Generates the encoder for a message version.
 
-As in Kafka, the encoder refuses a value for a field that the version lacks, unless it is the default or the field is
-ignorable. It also refuses values of another type.
+Adjacent fixed-width fields become one `struct` call, arrays become loops, and all chunks between two loops are appended
+as one tuple.
+
+As in Kafka, the encoder rejects a non-default value for a field that the version lacks, unless the field is ignorable.
+It also rejects values of the wrong type.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ _BYTES = [bytes((i,)) for i in range(256)]
 
 
 class UnsupportedField(ProtocolError):
-    """The version lacks a field that has a value."""
+    """Raised when a field has a non-default value but does not exist in the version being encoded."""
 
 
 def write_uvarint(value: int) -> bytes:
@@ -38,7 +40,7 @@ def write_uvarint(value: int) -> bytes:
 
 
 class _Lengths(dict[int, bytes]):
-    """Length -> its compact form. Raises OverflowError above `limit`."""
+    """Maps a length to its compact encoding. Raises OverflowError above `limit`."""
 
     __slots__ = ("_limit",)
 
@@ -53,13 +55,13 @@ class _Lengths(dict[int, bytes]):
 
 
 def _cut_message(text: str) -> bytes:
-    """Encode an error message, and truncate it if it is too long for its field: it can quote long input."""
+    """Encode an error message, truncating it to the string limit, since it may quote long input."""
     data = text.encode()
     return data if len(data) <= STRING_LIMIT else data[: STRING_LIMIT - 3].decode("utf-8", "ignore").encode() + b"..."
 
 
 def _write_tags(known: list[bytes], unknown: UnknownTags) -> bytes:
-    """Encode a tag section in ascending order. `known`: encoded fields, each with its tag and size."""
+    """Encode a tag section in ascending tag order. `known` holds encoded fields, each with its tag and size."""
     parts = [write_uvarint(len(known) + len(unknown)), *known]
     last = read_uvarint(known[-1], 0)[0] if known else -1
     for tag, data in unknown:
@@ -82,7 +84,10 @@ def _missing_field(name: str, version: int) -> UnsupportedField:
 
 
 def _unwritable(variables: dict[str, Any], version: int, cause: Exception) -> ProtocolError:
-    """Why an encoder has failed. It checks nothing for null or length; its `variables` have the current structs."""
+    """Work out why an encoder failed, and return the error to raise.
+
+    Encoders skip null and length checks for speed, so this inspects the structs in the encoder's local `variables`.
+    """
     for struct in reversed([each for each in variables.values() if isinstance(each, Struct)]):
         for field in struct.__schema__.fields:
             if field.exists_in(version) and (error := _invalid(field, getattr(struct, field.name, ""), version)):
@@ -118,7 +123,7 @@ _ZERO = r"b'\0'"
 
 
 class Encoder(Source):
-    """Generates `encode(o, parts)`. `chunks` are the expressions for the next parts, before the `pending` fields."""
+    """Generates `encode(o, parts)`. `chunks` holds expressions not yet emitted, which precede the `pending` fields."""
 
     method = "pack"
 
@@ -133,7 +138,7 @@ class Encoder(Source):
         return self._function("def encode(o, parts):", struct_)
 
     def _compile_tags(self, cls: type[Struct], tagged: list[Field]) -> Callable[..., Any]:
-        """The function that returns the tag section of a struct."""
+        """Compile the function that returns a struct's encoded tag section."""
         self.line("t = []")
         for field in sorted(tagged, key=lambda f: f.tag):
             source, tag = f"o.{field.name}", write_uvarint(field.tag)
@@ -173,7 +178,10 @@ class Encoder(Source):
         self.chunks = []
 
     def length(self, field: Field, source: str, name: str) -> str:
-        """Add the length of bytes or an array, which is kept as `name`. Returns the expression for its content."""
+        """Emit the length of a byte string or array, binding the value to `name`.
+
+        Return an expression for its content.
+        """
         if not field.nullable_in(self.version):
             null, length = "", f"len({name} := {source})"
         else:
@@ -218,7 +226,8 @@ class Encoder(Source):
             self.chunk(f"write_tags([], {unknown}) if {unknown} else {_ZERO}")
             return
         defaults = [
-            f"{obj}.{field.name} is {self.constant('D', field.shared_default)}"  # the function knows equal ones
+            # The tag function handles equal but distinct structs.
+            f"{obj}.{field.name} is {self.constant('D', field.shared_default)}"
             if field.default is MISSING
             else self.is_default(field, f"{obj}.{field.name}")
             for field in tagged

@@ -1,8 +1,8 @@
 """The compression codecs of record batches: gzip, snappy, lz4 and zstd, in Kafka's formats.
 
-Libraries are imported when first used. `lz4` and `zstandard` have no wheels for some platforms, where `cramjam` takes
-their place. Output beyond `size_bytes_max` is an error before it is in memory, and a size in the data is only used if
-the compressed bytes can hold that much.
+Libraries are imported on first use. On platforms without wheels for `lz4` and `zstandard`, `cramjam` is used instead.
+To stop decompression bombs, output beyond `size_bytes_max` fails before it is allocated, and a size declared in the
+data is only trusted if the compressed bytes could expand to it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ NAMES: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 """Names of the codecs by id, as in `compression.type`."""
 
 DECOMPRESSED_SIZE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The default limit for a batch. Kafka has none, because it reads streams."""
+"""The default limit for a batch's decompressed size. Kafka has no limit, because it decompresses as a stream."""
 
 _Bytes = bytes | bytearray | memoryview
 
@@ -39,7 +39,7 @@ _LZ4_HIGH_LEVEL_MIN: Final = 3
 _ZSTD_BLOCK_MAX: Final = 128 * 1024
 _ZSTD_PIECE: Final = 4096
 _PART: Final = 1024 * 1024
-_OUTPUT_IS_FULL: Final = "failed to write whole buffer"  # in an error of cramjam
+_OUTPUT_IS_FULL: Final = "failed to write whole buffer"  # part of a cramjam error message
 _INT32: Final = struct.Struct(">i")
 
 
@@ -65,7 +65,7 @@ class DecompressedTooLarge(CompressionError):
 
 @cache
 def library(name: str) -> Any:
-    """A library that klamm can do without; None if it is not installed."""
+    """Import an optional library. Return None if it is not installed."""
     try:
         return import_module(name)
     except ImportError:
@@ -81,7 +81,7 @@ def _cramjam(codec_name: str) -> Any:
 
 
 def codec_id(name: str) -> int:
-    """The id of a codec from its name. Raises UnknownCompression."""
+    """Return the id of the codec with this name. Raises UnknownCompression."""
     try:
         return NAMES.index(name)
     except ValueError:
@@ -89,7 +89,7 @@ def codec_id(name: str) -> int:
 
 
 def compress(codec: int, data: _Bytes, level: int | None = None) -> bytes:
-    """Compress `data` like Kafka's producers. `level` None: Kafka's default for the codec."""
+    """Compress `data` like Kafka's producers. If `level` is None, Kafka's default for the codec is used."""
     if codec == NONE:
         return bytes(data)
     if codec == GZIP:
@@ -122,14 +122,14 @@ def decompress(
 
 
 def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | None:
-    """`decompress` with few steps, for a limit of at most a megabyte. None if it would fail."""
+    """Decompress with minimal overhead, for limits up to a megabyte. Return None where `decompress` would raise."""
     try:
         if codec == LZ4 and data[:5] == _LZ4_USUAL_START and (frame := library("lz4.frame")) is not None:
             opened, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
             return opened if is_complete else None
         if codec == SNAPPY and data[:8] != _XERIAL_MAGIC:
             return _snappy_block(data, size_bytes_max, size_bytes_max)
-        # zstd is decompressed in tiny steps if the limit is low.
+        # A low limit would make zstd decompress in tiny steps.
         parts = decompressed(codec, data, DECOMPRESSED_SIZE_BYTES_MAX if codec == ZSTD else size_bytes_max)
         whole = b""
         for part in parts:
@@ -148,7 +148,7 @@ def decompressed(
     *,
     ignore_lz4_header_checksum: bool = False,
 ) -> Iterator[bytes]:
-    """`decompress` in parts, small enough that other threads can run between them."""
+    """Decompress `data` in chunks that are small enough to let other threads run in between."""
     if codec == NONE:
         if len(data) > size_bytes_max:
             raise _too_large(size_bytes_max)
@@ -169,7 +169,7 @@ def _too_large(size_bytes_max: int) -> DecompressedTooLarge:
 
 
 def _decompress_gzip(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
-    """Concatenated members are read as one. As in Java, other bytes after a member are ignored."""
+    """Decompress concatenated gzip members as one stream. As in Java, other trailing bytes are ignored."""
     import zlib
 
     room = size_bytes_max
@@ -219,7 +219,7 @@ def _decompress_snappy(data: memoryview, size_bytes_max: int) -> Iterator[bytes]
         return
     room = size_bytes_max
     position = len(_XERIAL_HEADER)
-    while len(data) - position >= 4:  # like snappy-java, ignore fewer bytes at the end
+    while len(data) - position >= 4:  # like snappy-java, ignore up to three trailing bytes
         if bytes(data[position : position + 8]) == _XERIAL_MAGIC:
             position += len(_XERIAL_HEADER)  # concatenated streams
             continue
@@ -263,7 +263,7 @@ def _compress_lz4(data: _Bytes, level: int | None) -> bytes:
 
 
 def _compress_lz4_with_cramjam(data: _Bytes, level: int) -> bytes:
-    """cramjam adds a checksum to each block. Kafka's producers do not, so it is removed."""
+    """Compress with cramjam, and strip its block checksums, which Kafka's producers do not write."""
     stream = _cramjam("lz4").lz4.Compressor(level, content_checksum=False, block_linked=False)
     stream.compress(bytes(data))
     frame = bytes(stream.finish())
@@ -271,7 +271,7 @@ def _compress_lz4_with_cramjam(data: _Bytes, level: int) -> bytes:
 
 
 def _lz4_blocks(frame: bytes) -> Iterator[tuple[int, int]]:
-    """Where each block begins and ends, with its size and without its checksum. The last one is the empty end mark."""
+    """Yield each block's start and end, including its size prefix but not its checksum. The end mark comes last."""
     start, checksum_bytes = 15 if frame[4] & 8 else 7, 4 if frame[4] & 16 else 0
     while size := int.from_bytes(frame[start : start + 4], "little"):
         end = start + 4 + (size & 0x7FFFFFFF)  # the highest bit means that the block is not compressed
@@ -287,7 +287,7 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
     if ignore_header_checksum:
         data = _with_lz4_header_checksum(data)
     if (frame := library("lz4.frame")) is None:
-        # Some versions of cramjam would go on after the frame, which may end with a checksum.
+        # Cut off trailing bytes, which some cramjam versions would read. The frame may end with a checksum.
         end = max(_lz4_blocks(data))[1] + (4 if data[4] & 4 else 0)
         yield from _decompress_with_cramjam("lz4", data[:end], size_bytes_max)
         return
@@ -319,7 +319,7 @@ def _with_lz4_header_checksum(data: bytes) -> bytes:
 
 
 def _lz4_header(flags: int, block_size: int) -> bytes:
-    """The header of a frame without a content size. It ends with the second byte of the xxHash32 of its arguments."""
+    """Build a frame header without a content size. Its checksum is the second byte of the descriptor's xxHash32."""
     mask, value = 0xFFFFFFFF, 0x165667B1 + 2
     for byte in (flags, block_size):
         value = (value + byte * 0x165667B1) & mask
@@ -337,10 +337,11 @@ def _compress_zstd(data: _Bytes, level: int) -> bytes:
 
 
 def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
-    """Read concatenated frames. Only `decompressobj` detects truncation, with `eof`.
+    """Decompress concatenated zstd frames.
 
-    It returns all output of a call at once. So each call gets little enough input that the output fits even with the
-    best compression: repeat blocks of 128 KB in four bytes. Pieces are smaller while the compression is high.
+    Only `decompressobj` detects truncation, but it returns all of a call's output at once. Each call therefore gets so
+    little input that the output fits even at the maximum ratio, which is a 128 KB block from four bytes. The input
+    pieces shrink while the ratio is high.
     """
     if not data:  # as in Kafka, no frame means no bytes
         return
@@ -372,8 +373,11 @@ def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
 
 
 def _decompress_with_cramjam(codec_name: str, data: _Bytes, size_bytes_max: int) -> Iterator[bytes]:
-    """cramjam cannot continue when its output is full. So each attempt starts again with four times the room, and
-    yields what the one before did not reach: a reader that stops early has caused little work."""
+    """Decompress with cramjam, which cannot resume when its output buffer is full.
+
+    Each attempt restarts with a buffer four times as large and yields only the new part, so a reader that stops early
+    causes little work.
+    """
     cramjam = _cramjam(codec_name)
     output = bytearray()
     room = min(max(16 * 1024, 8 * len(data)), _PART)

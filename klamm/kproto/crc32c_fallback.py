@@ -1,7 +1,7 @@
-"""CRC-32C where the library `crc32c` is not installed.
+"""A CRC-32C implementation for platforms where the `crc32c` library is not installed.
 
-Snappy's framing format has the CRC-32C of each chunk. Compressing the data with cramjam only to read that checksum is
-many times faster than a loop in Python, which is left for a few bytes.
+Snappy's framing format includes each chunk's CRC-32C. Compressing the data with cramjam just to read that checksum is
+many times faster than a Python loop, so the loop only handles the last few bytes.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TABLE: Final = [_crc_of_byte(byte) for byte in range(256)]
 
 
 def crc32c(data: bytes | bytearray | memoryview, value: int = 0) -> int:
-    """The checksum of `data`, continuing from an earlier `value`."""
+    """Return the checksum of `data`, continuing from an earlier `value`."""
     rest, cramjam = memoryview(data), compression.library("cramjam")
     while cramjam is not None and len(rest) >= _CHUNK_BYTES_MIN:
         chunk, rest = bytearray(rest[:_CHUNK_BYTES_MAX]), rest[_CHUNK_BYTES_MAX:]

@@ -1,4 +1,4 @@
-"""The C module of the library `crc32c`, without its package.
+"""Loads the C extension of the `crc32c` library without importing its package, to speed up startup.
 
 The package reads its version with `importlib.metadata`, which imports 50 modules, among them `email` and `zipfile`.
 """
@@ -11,7 +11,7 @@ from typing import Any
 
 
 def extension() -> Any:
-    """A module with the function `crc32c`; None if the library is not installed, or has another layout."""
+    """Return the extension module, or None if the library is not installed or has a different layout."""
     try:
         package = find_spec("crc32c")
         folders = package and package.submodule_search_locations

@@ -1,7 +1,7 @@
-"""The highest API versions that brokers of Kafka's earlier releases serve, of the APIs that klamm's brokers have.
+"""The highest API versions that earlier Kafka releases serve, for the APIs that klamm's brokers support.
 
-Origin: the class ApiKeys in kafka-clients X.Y.0, read by `python -m compat.recording.api_versions`. Only stable
-versions count. Up to 3.6 they are those of a broker with ZooKeeper, from 3.7 on with KRaft.
+The data comes from the ApiKeys class in kafka-clients X.Y.0, read by `python -m compat.recording.api_versions`. Only
+stable versions count. Up to 3.6 they are a ZooKeeper broker's, and from 3.7 a KRaft broker's.
 """
 
 from __future__ import annotations
@@ -60,12 +60,12 @@ CHANGES: Final = {
            "StreamsGroupHeartbeat=0 StreamsGroupDescribe=0",
     "4.3": "DescribeLogDirs=5",
 }
-"""What each release has changed. -1: the API is gone."""
+"""The maximum versions that changed in each release. -1 means that the API was removed."""
 # fmt: on
 
 
 def highest_versions(release: str) -> dict[int, int]:
-    """By API key. `release` is a key of `CHANGES`."""
+    """Return the highest version of each API key in `release`, which must be a key of `CHANGES`."""
     keys = {api.name: api.key for api in APIS.values()}
     changes = " ".join(list(CHANGES.values())[: list(CHANGES).index(release) + 1])
     versions = {keys[name]: int(version) for name, version in (pair.split("=") for pair in changes.split())}

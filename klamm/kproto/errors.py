@@ -151,7 +151,7 @@ CONTROLLER_ID_NOT_REGISTERED: Final = 136
 
 
 class ErrorInfo(NamedTuple):
-    """What is known of one error code."""
+    """An error code's name, retriable flag and default message."""
 
     name: str
     retriable: bool
@@ -375,7 +375,7 @@ _NAMES: Final[dict[int, str]] = {
 
 
 def info(code: int) -> ErrorInfo:
-    """The row of `code`; an unknown code reads as UNKNOWN_SERVER_ERROR, as clients treat it."""
+    """Look up an error code. As in clients, an unknown code is treated as UNKNOWN_SERVER_ERROR."""
     name = _NAMES.get(code)
     if name is None:
         code, name = UNKNOWN_SERVER_ERROR, "UNKNOWN_SERVER_ERROR"
@@ -383,7 +383,7 @@ def info(code: int) -> ErrorInfo:
 
 
 def name_of(code: int) -> str:
-    """The constant's name, e.g. 3 -> UNKNOWN_TOPIC_OR_PARTITION."""
+    """Return the name of an error code, for example "UNKNOWN_TOPIC_OR_PARTITION" for 3."""
     return info(code).name
 
 
@@ -394,7 +394,7 @@ LOST_FETCH_SESSION: Final = frozenset(
 
 
 class KafkaError(Exception):
-    """A whole request fails with `code`. `message` is for people; the code's default message when None."""
+    """An error that fails a request with the Kafka error `code`. `message` defaults to Kafka's message for the code."""
 
     def __init__(self, code: int, message: str | None = None) -> None:
         self.code = code
@@ -406,7 +406,7 @@ class KafkaError(Exception):
 
     @property
     def sent(self) -> str | None:
-        """The message in a response."""
+        """The error message to put in the response."""
         return self.message
 
 
@@ -419,4 +419,7 @@ class Unexplained(KafkaError):
 
 
 class ProtocolError(Exception):
-    """Bytes that are no such message. The connection they came by is closed, as Kafka does."""
+    """Raised for a message that cannot be decoded or encoded.
+
+    As in Kafka, a malformed request closes the connection.
+    """

@@ -1,6 +1,7 @@
-"""Fields and structs of messages: what a class body in the schema language (`schema.py`) becomes.
+"""The `Field`, `Struct` and `Schema` classes that implement the schema language of `schema.py`.
 
-A metaclass turns the annotations, which stay strings, into slots and a `Schema`. This takes microseconds for a message.
+A metaclass turns a class's annotations, which are never evaluated, into slots and a `Schema`. This takes only
+microseconds per message.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ string: TypeAlias = str
 uuid: TypeAlias = bytes
 """16 bytes; `uuids.py` has the text form."""
 RecordBytes: TypeAlias = bytes | bytearray | memoryview
-"""Record batches as they are in the message. Decoders return a view of the frame, never a copy."""
+"""Raw record batches. Decoders return a view of the frame, never a copy."""
 
 ZERO_UUID = bytes(16)
 MISSING: Any = type("MISSING", (), {"__repr__": lambda self: "MISSING"})()
@@ -49,7 +50,7 @@ PRIMITIVES = {
 
 @cache
 def parse_range(text: str) -> Range:
-    """'3+' -> (3, 32767), '3-5' -> (3, 5), '4' -> (4, 4), 'none' -> (1, 0), an empty range."""
+    """Parse a version range: '3+' -> (3, 32767), '3-5' -> (3, 5), '4' -> (4, 4), 'none' -> the empty (1, 0)."""
     if text == "none":
         return 1, 0
     if text.endswith("+"):
@@ -86,13 +87,14 @@ def v(
 ) -> Any:
     """Declare the properties of a field.
 
-    `versions`: the versions with the field. `nullable`: the versions where it can be null, if not all of these.
-    `tag`, `tagged`: its tag, and the versions where it is tagged (default: `versions`).
-    `ignorable`: versions without the field drop it silently; otherwise they refuse values other than the default.
-    `flexible=False`: never in the compact form (the client id of the request header).
-    `encoded=True`: elements of this array of structs can also be bytes from `encode_struct` for the same version. This
-    allows to cache what many responses share.
-    `formerly`: its names in earlier releases of Kafka, which can still be used, each with the versions that had it.
+    - `versions` are the versions that have the field.
+    - `nullable` are the versions in which it can be null, if not all of them.
+    - `tag` is its tag number, and `tagged` the versions in which it is tagged (by default `versions`).
+    - `ignorable` makes other versions drop the field silently. Otherwise they reject a non-default value.
+    - `flexible=False` disables the compact encoding, as for the client id in the request header.
+    - `encoded=True` lets an array of structs also hold bytes from `encode_struct` for the same version, so that parts
+      shared by many responses can be cached.
+    - `formerly` maps the field's names in earlier Kafka releases, which still work, to the versions that had them.
     """
     return FieldSpec(versions, default, nullable, tag, tagged, ignorable, flexible, encoded, formerly)
 
@@ -166,14 +168,14 @@ class Field:
         return self._shared
 
     def new_default(self) -> Any:
-        """The default as a new value: messages share no lists and untagged structs."""
+        """Return the default value, creating a new list or untagged struct so that messages do not share them."""
         if self.default is MISSING:
             assert self.struct is not None
             return self.shared_default if self.tag >= 0 else self.struct()
         return [] if type(self.default) is list else self.default
 
     def element(self) -> Field:
-        """A field for the elements of an array of strings or byte strings."""
+        """Return a field that describes one element of this array of strings or byte strings."""
         return Field(self.name, self.type, _PLAIN, _no_struct)
 
     def exists_in(self, version: int) -> bool:
@@ -242,7 +244,7 @@ class SchemaMeta(type):
             spec = given if type(given) is FieldSpec else _PLAIN._replace(default=given)
             fields.append(Field(field_name, annotation, spec, scope))
             for former in spec.formerly or ():
-                if former not in annotations:  # else another field has the name now
+                if former not in annotations:  # otherwise another field now has that name
                     namespace[former] = _former_name(field_name)
         if fields or bases != (_Base,):
             namespace["__slots__"] = (*(f.name for f in fields), "unknown_tagged_fields")
@@ -259,7 +261,7 @@ class _Base(metaclass=SchemaMeta):
 
 
 class Struct(_Base):
-    """A struct of a message. `unknown_tagged_fields`: (tag, bytes) pairs that encoding writes again, or None."""
+    """The base class of all structs. `unknown_tagged_fields` holds (tag, bytes) pairs to re-encode, or None."""
 
     __slots__ = ()
     __schema__: ClassVar[Schema]
@@ -292,7 +294,7 @@ def _former_name(name: str) -> property:
 
 
 def _compile_init(cls: type[Struct]) -> Callable[..., None]:
-    """Straight-line `__init__` with all fields as keywords; compiled when a class is first instantiated."""
+    """Compile a straight-line `__init__` with a keyword for each field, when a class is first instantiated."""
     scope: dict[str, Any] = {"M": MISSING}
     parameters, body = [], ["    self.unknown_tagged_fields = unknown_tagged_fields"]
     for i, field in enumerate(cls.__schema__.fields):

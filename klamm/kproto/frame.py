@@ -1,8 +1,8 @@
-"""Splits the bytes of a connection into frames, and reads headers. No I/O.
+"""Splits a connection's bytes into frames and parses their headers, without doing I/O.
 
-A frame is an int32 size and that many bytes: a request or response header, then the body. The connections of an event
-loop share one scratch buffer. A frame that does not fit gets its own buffer: a used one without views, or a new one
-that grows with the bytes that arrive. So a peer that only announces 100 MiB uses little memory.
+A frame is an int32 size followed by that many bytes: a request or response header, then the body. All connections of an
+event loop share one scratch buffer. A frame that does not fit gets its own buffer, either a recycled one or a new one
+that grows as bytes arrive. A peer that merely announces 100 MiB therefore uses little memory.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class RequestHeader(NamedTuple):
 
 
 def read_api(frame: memoryview) -> tuple[int, int, int]:
-    """(api key, version, correlation id): enough to refuse a request. Raises ProtocolError."""
+    """Read the API key, version and correlation id, which suffice to reject a request. Raises ProtocolError."""
     try:
         return _HEADER_START(frame)
     except struct.error:
@@ -85,14 +85,14 @@ def _skip_tags(frame: memoryview, position: int) -> int:
 
 
 def response_prefix(size: int, correlation_id: int, header_version: int) -> bytes:
-    """The frame's size and the response header. `size`: the size of the body."""
+    """Encode the frame size and response header for a body of `size` bytes."""
     if header_version:
         return _PREFIX_1(size + 5, correlation_id)
     return _PREFIX_0(size + 4, correlation_id)
 
 
 class SpareBuffers:
-    """Buffers of large frames to reuse: new memory costs more time than reading the bytes."""
+    """A pool of large frame buffers. Allocating fresh memory takes longer than reading the bytes into it."""
 
     __slots__ = ("_buffers", "_size")
 
@@ -101,7 +101,7 @@ class SpareBuffers:
         self._size = 0
 
     def take(self, size: int) -> bytearray | None:
-        """Take a buffer of at least `size` bytes without views."""
+        """Take a buffer of at least `size` bytes that no memoryview refers to. Return None if there is none."""
         for at, buffer in enumerate(self._buffers):
             if len(buffer) >= size and _is_free(buffer):
                 del self._buffers[at]
@@ -110,7 +110,7 @@ class SpareBuffers:
         return None
 
     def put(self, buffer: bytearray) -> None:
-        """Add a buffer, which can still have views. The oldest are dropped if there are too many."""
+        """Return a buffer to the pool, even if it still has views. The oldest are dropped when the pool is full."""
         self._buffers.append(buffer)
         self._size += len(buffer)
         while self._size > _SPARE_BYTES_MAX:
@@ -118,7 +118,7 @@ class SpareBuffers:
 
 
 def _is_free(buffer: bytearray) -> bool:
-    """Whether a bytearray has no views: Python refuses to resize it otherwise."""
+    """Return whether no memoryview refers to `buffer`, by testing whether Python allows resizing it."""
     try:
         last = buffer.pop()
     except BufferError:
@@ -149,25 +149,25 @@ class FrameReader:
         self._have = self._need = 0
         self.owned = False
         self.error: ProtocolError | None = None
-        """Set after an invalid size: below 0 or above the limit. The frames before it are valid."""
+        """Set when a frame size is negative or above the limit. The frames before that one are valid."""
 
     @property
     def pending_bytes(self) -> int:
-        """The received bytes of the incomplete frame."""
+        """The number of bytes received so far of the incomplete frame."""
         return self._have if self._big is not None else len(self.tail)
 
     @property
     def missing_bytes(self) -> int:
-        """The missing bytes of a frame with its own buffer."""
+        """The number of bytes still missing from a frame that has its own buffer."""
         return self._need - self._have
 
     @property
     def buffer_bytes(self) -> int:
-        """The memory of the incomplete frame, which can be more than its received bytes."""
+        """The memory held for the incomplete frame, which can exceed the bytes received."""
         return len(self.tail) if self._big is None else min(len(self._big), self._need)
 
     def buffer(self) -> memoryview:
-        """The buffer for the next bytes; never empty."""
+        """Return the buffer to read the next bytes into. It is never empty."""
         if self._big is None:
             return self._scratch[len(self.tail) :] if self.tail else self._scratch
         if self._have == len(self._big):
@@ -175,26 +175,32 @@ class FrameReader:
         return memoryview(self._big)[self._have : self._need]
 
     def small_buffer(self, size: int) -> memoryview:
-        """`buffer` for low memory: at most `size` bytes, with little growth."""
+        """Return a read buffer of at most `size` bytes that grows slowly, for use when memory is low."""
         if self._big is not None and self._have == len(self._big):
             growth = max(size, self._have // 4)
             self._big = self._big + bytes(min(_rounded(self._need) - self._have, growth))
         return self.buffer()[:size]
 
     def received(self, count: int) -> list[memoryview]:
-        """The complete frames, without their sizes. Check `error` afterwards."""
+        """Process `count` new bytes and return the complete frames, without size prefixes. Check `error` afterwards."""
         if self._big is not None:
             return self._received_big(count)
         return self.split(0, self.join(count) if self.tail else count)
 
     def join(self, count: int) -> int:
-        """The first half of `received`, unless `is_large`: scratch then begins with a frame. Returns where it ends."""
+        """Move the saved tail in front of the `count` new bytes, and return the end of the data in the scratch buffer.
+
+        This is the first half of `received`, and must not be called if `is_large`.
+        """
         held = len(self.tail)
         self._scratch[:held], self.tail = self.tail, b""
         return held + count
 
     def split(self, position: int, end: int) -> list[memoryview]:
-        """The second half: the frames from `position` on. Those before it are served."""
+        """Return the complete frames between `position` and `end` in the scratch buffer, and save the remainder.
+
+        This is the second half of `received`. The caller has already served the frames before `position`.
+        """
         data = self._scratch
         self.owned = False
         if end - position > 4 and _UNPACK_SIZE(data, position)[0] == end - position - 4 <= self.size_max:

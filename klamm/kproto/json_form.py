@@ -20,15 +20,16 @@ UNSIGNED = {"uint16": 16, "uint32": 32}
 
 
 def json_name(name: str) -> str:
-    """`topic_id` -> `topicId`."""
+    """Convert a field name to camelCase: `topic_id` becomes `topicId`."""
     first, *rest = name.split("_")
     return first + "".join(word[:1].upper() + word[1:] for word in rest)
 
 
 def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = False) -> dict[str, Any]:
-    """The JSON form of a message or of a struct in it.
+    """Convert a message or struct to JSON.
 
-    `former_keys`: a field that Kafka has renamed also has its former keys, for programs that read klamm's output.
+    With `former_keys`, a field that Kafka has renamed also appears under its old keys, for programs that read klamm's
+    output.
     """
     out: dict[str, Any] = {}
     for field in struct.__schema__.fields:
@@ -80,7 +81,7 @@ def from_json(cls: type[Struct], form: Any, version: int, flexible: bool) -> Any
 
 
 def _key_of(cls: type[Struct], field: Field, form: dict[str, Any], version: int) -> str:
-    """The key under which `form` has a field: the present one or a former one. Raises ProtocolError if two differ."""
+    """Return the key, current or former, under which `form` has the field. Raises ProtocolError if two conflict."""
     keys = [json_name(field.name)]
     if field.formerly and field.exists_in(version):
         taken = {other.name for other in cls.__schema__.fields if other.exists_in(version)}
@@ -133,7 +134,7 @@ def _integer(form: Any, low: int, high: int) -> int:
 
 
 def unknown_tags(struct: Struct) -> list[dict[str, Any]]:
-    """All unknown tagged fields in `struct`, with the paths of their structs."""
+    """Return all unknown tagged fields in `struct`, each with the path of the struct that holds it."""
     found: list[dict[str, Any]] = []
     _collect_tags(struct, [], found)
     return found

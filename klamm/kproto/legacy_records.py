@@ -1,7 +1,8 @@
-"""Reads message sets of versions 0 and 1. Kafka 4 reads them from old segments, but does not write them.
+"""Reads legacy message sets (magic 0 and 1), which Kafka 4 still reads from old segments but does not write.
 
-Each message is shown as a `Batch`. A compressed set is one message, the wrapper, with the others in its value and the
-offset of the last one. Use `records.batches`, `validate_batch` and `iter_records`, which call this module.
+Each message is represented as a `Batch`. A compressed set is a single wrapper message, which holds the inner messages
+in its value and has the offset of the last one. Do not call this module directly: `records.batches`, `validate_batch`
+and `iter_records` dispatch to it.
 """
 
 from __future__ import annotations
@@ -36,10 +37,10 @@ _PEEK_RATIO: Final = 100
 
 
 def read_batch(view: memoryview) -> Batch:
-    """Read a message as a batch. Only the first message of a compressed set has its base offset, so it is decompressed.
+    """Read a message as a batch. A compressed set is decompressed, because only its first message has the base offset.
 
-    If that fails, or would need much memory (splitting a buffer must be cheap for any content), the base offset is the
-    wrapper's, and `iter_records` raises the error.
+    If that fails or would need much memory (splitting a buffer must always be cheap), the wrapper's offset is used as
+    the base offset, and `iter_records` raises any error later.
     """
     offset, size, crc, magic, attributes = _MESSAGE.unpack_from(view)
     timestamp = _timestamp(view, magic)
@@ -74,7 +75,7 @@ def validate_batch(view: memoryview) -> Batch:
 
 
 def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> Iterator[Record]:
-    """The records of one message. Raises CorruptBatch, InvalidRecord or CompressionError."""
+    """Yield the records of one message. Raises CorruptBatch, InvalidRecord or CompressionError."""
     if batch.attributes & COMPRESSION_MASK:
         yield from _inner_records(batch.view, size_bytes_max)
     else:
@@ -92,7 +93,7 @@ def _check(view: memoryview, stage: str) -> None:
 
 
 def _timestamp(view: memoryview, magic: int) -> int:
-    """The timestamp of a message, or none if it is too short; then `_field` raises an error."""
+    """Return a message's timestamp, or NO_TIMESTAMP. If the message is too short, `_field` raises an error later."""
     if magic == 0 or len(view) < _TIMESTAMP_AT + 8:
         return NO_TIMESTAMP
     timestamp: int = _INT64.unpack_from(view, _TIMESTAMP_AT)[0]
@@ -113,7 +114,7 @@ def _field(view: memoryview, position: int) -> tuple[memoryview | None, int]:
 
 
 def _record(view: memoryview, offset: int, append_time: int | None) -> Record:
-    """An uncompressed message as a record."""
+    """Convert an uncompressed message to a record."""
     magic = view[_MAGIC_AT]
     key, position = _field(view, _TIMESTAMP_AT + 8 * magic)
     value, _ = _field(view, position)
@@ -122,10 +123,10 @@ def _record(view: memoryview, offset: int, append_time: int | None) -> Record:
 
 
 def _inner_records(view: memoryview, size_bytes_max: int) -> list[Record]:
-    """The records of the compressed set in `view`, at least one.
+    """Return the records of the compressed set in `view`, which must have at least one.
 
-    Version 0 has absolute offsets. Version 1 has offsets relative to the first, and the wrapper has that of the last.
-    Some producers leave the wrapper's offset at 0; then the offsets are absolute.
+    Magic 0 has absolute offsets. Magic 1 has offsets relative to the first message, and the wrapper has the absolute
+    offset of the last. Some producers leave the wrapper's offset at 0, in which case the offsets are absolute.
     """
     offset, _, _, magic, attributes = _MESSAGE.unpack_from(view)
     codec = attributes & COMPRESSION_MASK

@@ -1,6 +1,6 @@
-"""What a message is about: its topics and partitions, groups, notable values, and every error code.
+"""Summarizes any message: its topics, partitions, groups, notable values and error codes.
 
-Fields are recognized by the names that Kafka's schemas give them, so this works for all messages.
+Fields are recognized by their names in Kafka's schemas, so no per-API code is needed.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _VALUE_LENGTH_MAX: Final = 48
 
 
 class TopicLookup(Protocol):
-    """Finds the name of a topic."""
+    """Resolves topic ids to names."""
 
     def name(self, topic_id: bytes) -> str:
-        """The name, or the id as text if the name is not known."""
+        """Return the topic's name, or its id as a string if the name is unknown."""
         ...
 
 
@@ -54,7 +54,7 @@ class TopicNames:
 
 
 class MessageSummary:
-    """`topics`: name -> partitions. `groups`: group ids. `details`: other notable values, as text."""
+    """A message's summary. `topics` maps names to partitions, and `details` lists other notable values as strings."""
 
     def __init__(self) -> None:
         self.topics: dict[str, list[int]] = {}
@@ -64,7 +64,7 @@ class MessageSummary:
 
 
 def summarize(message: Message, names: TopicLookup) -> MessageSummary:
-    """The summary of a request or response."""
+    """Summarize a request or response."""
     summary = MessageSummary()
     for field in message.__schema__.fields:
         value = getattr(message, field.name)
@@ -118,7 +118,7 @@ def _add_value(field: Field, value: Any, summary: MessageSummary) -> None:
 
 
 def topic_of(struct: Struct, parent: str, names: TopicLookup) -> str | None:
-    """The topic that the struct's own fields name. `parent`: the field that contains the struct."""
+    """Return the topic that the struct's own fields name, if any. `parent` is the field that contains the struct."""
     fields = {field.name for field in struct.__schema__.fields}
     for name in _TOPIC_FIELDS:
         if name in fields and type(getattr(struct, name)) is str and getattr(struct, name):
@@ -145,7 +145,7 @@ def _partitions_of(struct: Struct, is_topic: bool) -> list[int]:
 
 
 class ReportedError(NamedTuple):
-    """An error code other than 0. `where`: the topic, partition, group or node with the error; "" for the request."""
+    """A nonzero error code in a response. `where` is its topic, partition, group or node, or "" at the top level."""
 
     name: str
     where: str
@@ -153,12 +153,12 @@ class ReportedError(NamedTuple):
 
 
 def errors_in(message: Message, names: TopicLookup, count_max: int | None = None) -> list[ReportedError]:
-    """The error codes of a response, nested ones too, in the order of the fields."""
+    """Return a response's errors, including nested ones, in field order."""
     return list(islice(_errors(message, "", "", names), count_max))
 
 
 def has_errors(struct: Any) -> bool:
-    """Whether `errors_in` finds any; much faster. Both skip the parts that are encoded already."""
+    """Return whether `errors_in` would find an error, but much faster. Both skip pre-encoded parts."""
     if type(struct) is bytes:
         return False
     codes, arrays = _error_places(struct.__schema__)
@@ -175,7 +175,7 @@ def has_errors(struct: Any) -> bool:
 
 @cache
 def _error_places(schema: Schema) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The fields with an error code, and the arrays that lead to one."""
+    """Return the names of the error code fields, and of the arrays whose elements can contain one."""
     arrays = (field.name for field in schema.fields if field.struct and any(_error_places(field.struct.__schema__)))
     return tuple(field.name for field in schema.fields if field.name in _ERROR_FIELDS), tuple(arrays)
 
@@ -209,7 +209,7 @@ def _where(struct: Struct, parent: str, outer: str, names: TopicLookup) -> str:
 
 
 def topics_text(topics: dict[str, list[int]], shown_max: int = 6) -> str:
-    """`orders[0-2] payments[1]`, and how many more there are."""
+    """Format topics like `orders[0-2] payments[1]`. Beyond `shown_max`, only their number is given."""
     shown = [name + (f"[{_ranges(partitions)}]" if partitions else "") for name, partitions in topics.items()]
     more = len(shown) - shown_max
     return " ".join(shown[:shown_max]) + (f" and {more} more topics" if more > 0 else "")

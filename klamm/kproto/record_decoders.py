@@ -27,7 +27,7 @@ _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
 class Decoded(NamedTuple):
-    """Key and value as JSON values, None for null. `error`: why they could not be read."""
+    """A record's key and value as JSON values, or None for null. `error` says why they could not be decoded."""
 
     key: Any = None
     value: Any = None
@@ -53,12 +53,12 @@ _TOPICS: Final = {
 
 
 def decoder_of_topic(topic: str) -> str | None:
-    """The decoder of an internal topic; None for other topics."""
+    """Return the decoder name for an internal topic, or None for other topics."""
     return _TOPICS.get(topic)
 
 
 def record_decoder(name: str) -> Decoder:
-    """The decoder with a name. Raises KeyError."""
+    """Return the decoder with this name. Raises KeyError."""
     return _DECODERS[name]
 
 
@@ -75,7 +75,7 @@ def _string(record: Record) -> Decoded:
 
 @cache
 def _typed(modules: tuple[str, ...]) -> dict[int, tuple[type[Message], type[Message]]]:
-    """Record type -> (key class, value class), for the messages of some files."""
+    """Map each record type that `modules` declare to its (key class, value class)."""
     names = [name for module in modules for name in catalog.names_in(module) if name.endswith("Key")]
     pairs = ((catalog.message_class(n), catalog.message_class(n.removesuffix("Key") + "Value")) for n in names)
     return {key.__schema__.key: (key, value) for key, value in pairs}
@@ -155,7 +155,7 @@ def _framed(module: str) -> dict[int, type[Message]]:
 
 
 def type_name(cls: type[Message]) -> str:
-    """`RegisterBrokerRecord` -> `REGISTER_BROKER_RECORD`, Kafka's name of the record type."""
+    """Return Kafka's name for a record type: `RegisterBrokerRecord` becomes `REGISTER_BROKER_RECORD`."""
     return _WORD.sub("_", cls.__name__).upper()
 
 
@@ -205,7 +205,7 @@ _CONTROL_BODIES: Final = {
 
 
 def decode_control(record: Record) -> dict[str, Any]:
-    """A control record: `control_type`, and its body in `control`; or an `error`."""
+    """Decode a control record to a dict with `control_type` and the body in `control`, or with an `error`."""
     try:
         type_id = records.control_type(record.key)
         shown: dict[str, Any] = {"control_type": records.control_name(type_id)}

@@ -1,7 +1,7 @@
-"""Reads and writes the records of version 2 batches, and defines the errors for damaged batches.
+"""Reads and writes the records of version 2 batches, and defines the errors for corrupt batches.
 
-These are the only loops of kproto over single records, so they use local names and inline one-byte varints. Import all
-names from `records.py`.
+The loops run once per record, so they use local names and inline one-byte varints. Import these names from
+`records.py`, not from here.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ _INT64_MAX = (1 << 63) - 1
 
 
 class CorruptBatch(errors.ProtocolError, errors.KafkaError):
-    """A batch with an invalid size, magic or CRC. The response to Produce has CORRUPT_MESSAGE.
+    """A batch with an invalid size, magic or CRC. Produce responds with CORRUPT_MESSAGE.
 
-    `stage`: "batches" if the buffer cannot be split, "ensure-valid" if the batch is damaged, "records" if the damage
-    was found while reading records.
+    `stage` is "batches" if the buffer cannot be split, "ensure-valid" if the batch fails its checks, and "records" if
+    the corruption was found while reading records.
     """
 
     code_of_class: int = errors.CORRUPT_MESSAGE
@@ -65,7 +65,10 @@ def wrap(value: int) -> int:
 def decode_records(
     data: bytes, count: int, base_offset: int, base_timestamp: int, append_time: int | None, base_sequence: int
 ) -> Iterator[Record]:
-    """Read `count` records, which must fill `data`. `append_time`: the timestamp for all. Raises InvalidRecord."""
+    """Yield `count` records, which must fill `data` exactly. Raises InvalidRecord.
+
+    If `append_time` is set, it replaces every record's timestamp.
+    """
     one = ONE_BYTE
     size = len(data)
     sequence = NO_SEQUENCE

@@ -1,7 +1,7 @@
-"""Checks the records of a produced batch like Kafka's broker, without creating objects.
+"""Validates the records of a produced batch like Kafka's broker, without creating objects.
 
-`walk` is native code (`record_walk.c`, about 10 ns a record) if it was built, otherwise `walk_in_python` (about
-1 us). Both return the same for any bytes.
+`walk` is the native implementation (`record_walk.c`, about 10 ns per record) if that was built, otherwise
+`walk_in_python` (about 1 us). Both return the same result for any input.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ OUT_OF_ORDER: Final = 1
 """Valid, but the offsets are not 0, 1, 2, ..."""
 WITHOUT_KEY: Final = 2
 OUT_OF_TIME: Final = 3
-"""The timestamp is not within the bounds."""
+"""A record's timestamp is outside the allowed range."""
 BROKEN: Final = 4
 """The bytes are not a record, or more bytes follow the last one."""
 OVERLONG: Final = 5
@@ -31,9 +31,12 @@ TOO_LONG: Final = 6
 LENGTH_MAX: Final = (1 << 31) - 1
 
 Walked = tuple[int, int, int, int, int]
-"""(verdict, index, position, timestamp, offset delta). SOUND and OUT_OF_ORDER: the number of records, the end, the
-highest timestamp (-1 if there is none), and -1. WITHOUT_KEY and OUT_OF_TIME: the record's index, the position after it,
-its timestamp and its offset delta. Others: the record's index, its position, -1 and -1."""
+"""The result of a walk: (verdict, index, position, timestamp, offset delta).
+
+- For SOUND and OUT_OF_ORDER: the record count, the end position, the highest timestamp (-1 if none), and -1.
+- For WITHOUT_KEY and OUT_OF_TIME: the record's index, the position after it, its timestamp and its offset delta.
+- For other verdicts: the record's index, its position, -1 and -1.
+"""
 
 
 def walk_in_python(
@@ -48,10 +51,10 @@ def walk_in_python(
     has_exact_lengths: bool,
     length_max: int = LENGTH_MAX,
 ) -> Walked:
-    """Check records from `position` on, where record `index` of `count` begins, up to the first invalid one.
+    """Validate records up to the first invalid one, starting with record `index` of `count` at `position`.
 
-    Timestamps must be in [`earliest`, `latest`] or -1. Without `has_exact_lengths` the lengths of records are not
-    compared with their fields, as in Kafka when it leaves a compressed batch as it is.
+    Timestamps must be -1 or within [`earliest`, `latest`]. Without `has_exact_lengths`, a record's length is not
+    compared with its fields, as in Kafka when it does not recompress a batch.
     """
     verdict, highest = SOUND, -1
     end = len(data)
@@ -107,7 +110,7 @@ def walk_in_python(
 
 
 def _after_headers(data: RecordBytes, at: int) -> int:
-    """The position after the headers that begin at `at`. Raises ValueError, IndexError."""
+    """Return the position after the record headers that begin at `at`. Raises ValueError or IndexError."""
     count, at = read_varint(data, at)
     if count < 0:
         raise ValueError("a negative number of headers")

@@ -1,8 +1,8 @@
-"""Record batches of version 2: splits a buffer, checks a batch, reads its records, and builds batches.
+"""Splits, validates, reads and builds record batches of version 2.
 
-Splitting and checking do not read single records and do not copy. The hot path can unpack `HEADER` itself and change
-fields in place. Importing this module loads no compression or CRC library. The same functions read versions 0 and 1,
-with `legacy_records.py`.
+Splitting and validating neither parse individual records nor copy. Hot paths can unpack `HEADER` themselves and change
+fields in place. Importing this module loads no compression or CRC library. The same functions also read versions 0 and
+1, through `legacy_records.py`.
 """
 
 from __future__ import annotations
@@ -86,12 +86,14 @@ def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
 
 
 crc32c: Callable[..., int] = native.c.crc32c if native.IS_ON and native.c.HAS_FAST_CRC32C else _load_crc32c
-"""CRC-32C of data, continuing from an earlier value. Call it as `records.crc32c`: without native code the first call
-replaces it with the library's function, so that a program without batches does not load the library."""
+"""Computes the CRC-32C of data, continuing from an earlier value.
+
+Always call it as `records.crc32c`: without native code, the first call loads the library and rebinds this name.
+"""
 
 
 def batches(buffer: RecordBytes) -> Iterator[Batch]:
-    """The batches in `buffer`, without an incomplete last one: Fetch responses can end within a batch.
+    """Yield the batches in `buffer`. An incomplete last batch is skipped, as Fetch responses can end mid-batch.
 
     Raises CorruptBatch for an invalid size or magic.
     """
@@ -145,9 +147,10 @@ def validate_batch(view: RecordBytes) -> Batch:
 
 
 def validate_produced(batch: Batch) -> None:
-    """Check Kafka's rules for batches of producers. Raises InvalidRecord.
+    """Check Kafka's rules for produced batches. Raises InvalidRecord.
 
-    A batch has records, no control records, offsets without gaps, and sequence numbers if it has a producer id.
+    The batch must have records, contiguous offsets and no control records. With a producer id, it needs a sequence
+    number.
     """
     if batch.magic != MAGIC:
         raise InvalidRecord(f"producers must use batch version {MAGIC}, not {batch.magic}")
@@ -205,12 +208,12 @@ def _update_crc(buffer: bytearray | memoryview) -> None:
 
 
 def payload(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> bytes:
-    """The decompressed records of a version 2 batch. Raises CompressionError."""
+    """Return the decompressed record bytes of a version 2 batch. Raises CompressionError."""
     return codecs.decompress(batch.attributes & COMPRESSION_MASK, batch.view[HEADER_SIZE:], size_bytes_max)
 
 
 def with_payload(batch: Batch, data: RecordBytes, compression: int, compression_level: int | None = None) -> bytearray:
-    """Copy `batch` with the encoded records `data`, compressed with another codec. They must match the header."""
+    """Copy `batch`, replacing its records with `data` compressed by `compression`. `data` must match the header."""
     body = codecs.compress(compression, data, compression_level)
     built = bytearray(batch.view[:HEADER_SIZE]) + body
     _INT32.pack_into(built, BATCH_LENGTH_AT, len(built) - LOG_OVERHEAD)
@@ -220,10 +223,10 @@ def with_payload(batch: Batch, data: RecordBytes, compression: int, compression_
 
 
 def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> Iterator[Record]:
-    """The records of `batch`, with control records, absolute offsets, and timestamps as readers see them.
+    """Yield the records of `batch`, including control records, with absolute offsets and effective timestamps.
 
-    Decompresses when the first record is requested. Raises InvalidRecord or CompressionError after the records before
-    the damage, or at the beginning for a compressed batch.
+    The batch is decompressed when the first record is requested. Corruption raises InvalidRecord or CompressionError
+    after the intact records have been yielded, or before the first record if the batch is compressed.
     """
     if batch.magic != MAGIC:
         from klamm.kproto import legacy_records
@@ -250,7 +253,7 @@ def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BY
 
 
 def control_type(key: bytes | None) -> int:
-    """The type id of a control record from its key: int16 version, int16 type. Raises InvalidRecord.
+    """Return the type id from a control record's key (int16 version, int16 type). Raises InvalidRecord.
 
     As in Kafka, higher key versions are read as version 0.
     """
@@ -263,12 +266,12 @@ def control_type(key: bytes | None) -> int:
 
 
 def control_name(type_id: int) -> str:
-    """The name of a control record type, or UNKNOWN."""
+    """Return the name of a control record type, or "UNKNOWN"."""
     return CONTROL_NAMES[type_id] if 0 <= type_id < len(CONTROL_NAMES) else "UNKNOWN"
 
 
 def control_key(type_id: int) -> bytes:
-    """The key of a control record."""
+    """Encode the key of a control record of this type."""
     return _CONTROL_KEY.pack(0, type_id)
 
 
@@ -344,9 +347,10 @@ def build_batch(
 def build_plain_batch(
     pairs: Sequence[tuple[bytes, bytes | None]], timestamp: int, compression: int, producer: tuple[int, int] | None
 ) -> bytes:
-    """`build_batch` for coordinators, in half the time: keys and values with one timestamp, from offset 0.
+    """Build a batch from (key, value) pairs with one timestamp and base offset 0, twice as fast as `build_batch`.
 
-    `producer`: id and epoch, if the batch is transactional. The sequence is 0 also without one, as Kafka writes it.
+    Coordinators use this. `producer` is the (id, epoch) of a transactional batch. As in Kafka, the base sequence is 0
+    even without a producer.
     """
     parts: list[bytes] = []
     for delta, (key, value) in enumerate(pairs):

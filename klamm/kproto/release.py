@@ -1,4 +1,4 @@
-"""The release of Kafka whose protocol, records, settings and feature levels klamm has."""
+"""The Kafka release whose protocol, records, settings and feature levels klamm implements."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from typing import Final
 
 KAFKA_VERSION: Final = "4.4.0"
 KAFKA_RELEASE: Final = KAFKA_VERSION.rpartition(".")[0]
-"""Without the patch, as in the names of feature levels."""
+"""The version without its patch number, as in the names of feature levels."""

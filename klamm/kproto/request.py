@@ -1,4 +1,4 @@
-"""What handlers know of a request besides its body."""
+"""The request context: what handlers know about a request besides its body."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ class ReachedAddress(NamedTuple):
     port: int
 
     def locate(self, node_id: int, host: str, port: int) -> tuple[str, int]:
-        """The address at which this client can reach a node, given the registered one.
+        """Translate a node's registered address to the address at which this client can reach it.
 
-        A node that is registered as localhost is on this machine: clients reach it at the same host as this node. It
-        names this node in the same way, so no address changes when a client asks another node.
+        A node registered as localhost runs on this machine, so the client reaches it at the same host as this node.
+        That node translates this node's address in the same way, so the client gets the same addresses from both.
         """
         if node_id == self.node_id:
             return self.host, self.port
@@ -39,32 +39,35 @@ class ReachedAddress(NamedTuple):
 
 
 class AddressLookups(Protocol):
-    """Gets what clients have looked up to connect to this node."""
+    """A listener that is told which topics and coordinators clients have looked up on this node."""
 
     def found_topics(self, context: RequestContext, topics: Collection[object]) -> None: ...
     def found_coordinator(self, context: RequestContext, node_id: int) -> None: ...
 
 
 def located(reached: ReachedAddress | None, node_id: int, host: str, port: int) -> tuple[str, int]:
-    """The address of a node for a client. `reached`: None if the client gets the registered address."""
+    """Return a node's address for a client. If `reached` is None, that is the registered address."""
     return (host, port) if reached is None else reached.locate(node_id, host, port)
 
 
 class LongPoll:
-    """Lets a request that waits for news give way to the next one of its connection. Each connection has its own."""
+    """Per-connection state that lets a long-polling request respond early when the next request arrives."""
 
     __slots__ = ("end", "is_followed", "is_java", "is_kafka_python", "last_heartbeat")
 
     def __init__(self) -> None:
         self.end: Callable[[], None] | None = None
-        """Set by a request while it waits; sends its response."""
+        """A callback that ends the wait. A request sets it while it is waiting."""
         self.is_followed = False
-        """The next request has arrived, or the end of the connection: no wait begins."""
+        """Whether the next request has arrived or the connection has closed.
+
+        If so, a request must not start waiting.
+        """
         self.is_java = False
-        """Whether the client is Kafka's own."""
+        """Whether the client is Kafka's Java client."""
         self.is_kafka_python = False
         self.last_heartbeat: Any = None
-        """For the group coordinator."""
+        """The connection's previous heartbeat, which the group coordinator stores here."""
 
     def follow(self) -> None:
         """End the wait of the current request."""
@@ -75,9 +78,10 @@ class LongPoll:
 
 
 class RequestContext:
-    """Who sends a request, and in which version. Immutable: requests of a connection with the same header share it.
+    """The sender and API version of a request.
 
-    Handlers may keep state for a connection under its `connection_id` only.
+    It is immutable, because a connection's requests with the same header share one instance. Handlers that keep
+    per-connection state must key it by `connection_id`.
     """
 
     __slots__ = (
@@ -114,12 +118,14 @@ class RequestContext:
         is_forwarded: bool = False,
         long_poll: LongPoll | None = None,
     ) -> None:
-        """`reached`: None if clients of the listener get the registered addresses.
+        """Create a context.
 
-        `is_encrypted`: this process reads the response, so it must not contain views of mapped files.
-        `is_token`: the client has authenticated with a delegation token.
-        `is_forwarded`: a broker has sent the request in an envelope.
-        `long_poll`: None if the request waits for as long as in Kafka.
+        - `reached` is None if the listener's clients get the registered addresses.
+        - `is_encrypted` means that this process reads the response to encrypt it, so the response must not contain
+          views of memory-mapped files.
+        - `is_token` means that the client has authenticated with a delegation token.
+        - `is_forwarded` means that a broker has forwarded the request in an Envelope.
+        - `long_poll` is None if the request waits exactly as long as in Kafka.
         """
         self.api_key = api_key
         self.api_version = api_version
@@ -135,4 +141,4 @@ class RequestContext:
         self.is_forwarded = is_forwarded
         self.long_poll = long_poll
         self.may_be_native = False
-        """Whether native code may encode the response: it is there, and no policy looks at the response."""
+        """Whether native code may encode the response, which requires that it is built and no policy inspects it."""

@@ -14,18 +14,18 @@ LOST_DIR = bytes(15) + b"\x02"
 
 
 def uuid_text(value: bytes) -> str:
-    """The 22-character text form."""
+    """Format a UUID as Kafka does, in 22 characters of URL-safe base64."""
     return binascii.b2a_base64(value, newline=False).rstrip(b"=").replace(b"+", b"-").replace(b"/", b"_").decode()
 
 
 def uuid_hex(value: bytes) -> str:
-    """The form of RFC 9562, which Java's UUID has. The module `uuid` is slow to import."""
+    """Format a UUID as in RFC 9562, like Java's `UUID`. This avoids the `uuid` module, which is slow to import."""
     digits = value.hex()
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
 def uuid_bytes(text: str) -> bytes:
-    """The 16 bytes of a text form. Raises ValueError."""
+    """Parse a UUID in Kafka's base64 form into 16 bytes. Raises ValueError."""
     try:
         raw = binascii.a2b_base64(text.replace("-", "+").replace("_", "/") + "=" * (-len(text) % 4), strict_mode=True)
     except (binascii.Error, UnicodeEncodeError) as error:

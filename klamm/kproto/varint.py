@@ -19,7 +19,7 @@ _FORMS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 def read_varint(data: RecordBytes, position: int) -> tuple[int, int]:
     """Read a 32-bit number of at most five bytes. Like Kafka's reader, it ignores extra high bits."""
     value = data[position]
-    if value > 127 and (byte := data[position + 1]) < 128:  # two bytes: most calls of the record loop
+    if value > 127 and (byte := data[position + 1]) < 128:  # fast path for two bytes, the most common case
         value += (byte << 7) - 128
         return (value >> 1) ^ -(value & 1), position + 2
     value = shift = 0
@@ -80,4 +80,4 @@ class _Varints(dict[int, bytes]):
 
 
 VARINT: Mapping[int, bytes] = _Varints()
-"""`write_varint` for hot loops: small numbers need no call."""
+"""A lookup table equivalent to `write_varint`, which saves hot loops a call for small numbers."""

@@ -1,6 +1,6 @@
-"""Messages between members of classic groups, which the coordinator forwards without reading them.
+"""The payloads that members of classic groups exchange through the coordinator, which treats them as opaque.
 
-An int16 version precedes each. They are `metadata` in JoinGroup and `assignment` in SyncGroup.
+They are the `metadata` in JoinGroup and the `assignment` in SyncGroup. Each is preceded by an int16 version.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ class ConsumerProtocolAssignment(Message, versions="0-3"):
 
 
 class ConsumerProtocolSubscription(Message, versions="0-3"):
-    """The subscription of a consumer.
+    """A consumer's subscription.
 
-    v1 has the partitions that it owns, for cooperative rebalances (KIP-429), v2 in which generation it got them, -1 if
-    unknown, v3 its rack, for rack-aware assignment (KIP-881).
+    v1 adds its owned partitions, for cooperative rebalancing (KIP-429). v2 adds the generation in which it got them, or
+    -1 if unknown. v3 adds its rack, for rack-aware assignment (KIP-881).
     """
 
     topics: list[string]

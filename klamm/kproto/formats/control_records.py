@@ -9,16 +9,17 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 
 
 class ControlRecordTypeSchema(Message, versions="0"):
-    """The type in the key.
+    """The control record type, as stored in the record's key.
 
-    0 abort, 1 commit, 2 leader change, 3 snapshot header, 4 snapshot footer, 5 KRaft version, 6 voters.
+    The types are 0 abort, 1 commit, 2 leader change, 3 snapshot header, 4 snapshot footer, 5 KRaft version and 6
+    voters.
     """
 
     type: int16
 
 
 class EndTxnMarker(Message, versions="0"):
-    """The end of a transaction in a partition. The key has the type, commit or abort."""
+    """The value of a transaction marker. The record's key says whether it is a commit or an abort."""
 
     coordinator_epoch: int32
 
@@ -27,7 +28,10 @@ class EndTxnMarker(Message, versions="0"):
 def end_of_transaction(
     producer_id: int, producer_epoch: int, coordinator_epoch: int, is_commit: bool, now_ms: int
 ) -> bytes:
-    """The batch that ends the open transaction of a producer in a partition. It is the same in all its partitions."""
+    """Build the control batch with a transaction marker.
+
+    Cached, since all of a transaction's partitions get the same.
+    """
     value = b"\x00\x00" + EndTxnMarker(coordinator_epoch=coordinator_epoch).encode(0)
     return build_batch(
         [Record(0, now_ms, control_key(CONTROL_COMMIT if is_commit else CONTROL_ABORT), value)],
@@ -73,7 +77,7 @@ class SnapshotHeaderRecord(Message, versions="0", flexible="0+"):
 
 
 class VotersRecord(Message, versions="0", flexible="0+"):
-    """The voters of the quorum with their directories and addresses (KIP-853). The last one in the log is valid."""
+    """The quorum's voters with their directory ids and addresses (KIP-853). The latest such record applies."""
 
     version: int16
     voters: list[Voter]

@@ -120,9 +120,9 @@ class ConsumerGroupMemberMetadataKey(Message, key=5, versions="0"):
 
 
 class ConsumerGroupMemberMetadataValue(Message, key=5, versions="0", flexible="0+"):
-    """The member's own properties. Timeouts in ms.
+    """A member's metadata and subscription. Timeouts are in ms.
 
-    `classic_member_metadata` is set for a member that uses the classic protocol in a consumer group, else null.
+    `classic_member_metadata` is null unless the member uses the classic protocol.
     """
 
     instance_id: string | None

@@ -55,10 +55,10 @@ class TopicRecord(Message, key=2, versions="0", flexible="0+"):
 
 
 class PartitionRecord(Message, key=3, versions="0-2", flexible="0+"):
-    """A partition is created, or its state in a snapshot.
+    """Creates a partition, or holds its state in a snapshot.
 
-    `leader` is -1 without one. `leader_recovery_state` 1: its leader was elected uncleanly and has not recovered
-    (KIP-704). v1 has the directory of each replica (KIP-858), v2 eligible leader replicas (KIP-966).
+    `leader` is -1 if there is none. `leader_recovery_state` is 1 if the leader was elected uncleanly and has not
+    recovered (KIP-704). v1 adds each replica's directory (KIP-858), and v2 the eligible leader replicas (KIP-966).
     """
 
     partition_id: int32 = -1
@@ -77,7 +77,7 @@ class PartitionRecord(Message, key=3, versions="0-2", flexible="0+"):
 
 
 class ConfigRecord(Message, key=4, versions="0", flexible="0+"):
-    """A setting is set, or with a null value removed. `resource_type` as in DescribeConfigs."""
+    """Sets a config entry, or removes it if `value` is null. `resource_type` is as in DescribeConfigs."""
 
     resource_type: int8
     resource_name: string
@@ -86,10 +86,10 @@ class ConfigRecord(Message, key=4, versions="0", flexible="0+"):
 
 
 class PartitionChangeRecord(Message, key=5, versions="0-2", flexible="0+"):
-    """Changes of a partition. Fields with their defaults have not changed.
+    """Changes a partition. Fields with their default value are unchanged.
 
-    `leader`: -2 unchanged, -1 none. `leader_recovery_state` -1 and null lists are unchanged. Every change increases the
-    partition's epoch, and one with a leader also the leader's epoch.
+    The defaults are -2 for `leader` (-1 means no leader), -1 for `leader_recovery_state`, and null for lists. Every
+    change bumps the partition epoch, and one that sets `leader` also bumps the leader epoch.
     """
 
     partition_id: int32 = -1
@@ -194,7 +194,7 @@ class BrokerRegistrationChangeRecord(Message, key=17, versions="0-3", flexible="
 
 
 class AccessControlEntryRecord(Message, key=18, versions="0", flexible="0+"):
-    """An access rule, with the numbers of CreateAcls."""
+    """An ACL is created. The numeric codes are those of CreateAcls."""
 
     id: uuid
     resource_type: int8
@@ -207,7 +207,7 @@ class AccessControlEntryRecord(Message, key=18, versions="0", flexible="0+"):
 
 
 class RemoveAccessControlEntryRecord(Message, key=19, versions="0", flexible="0+"):
-    """An access rule is deleted, by its id."""
+    """The ACL with this id is deleted."""
 
     id: uuid
 
@@ -230,13 +230,13 @@ class RemoveUserScramCredentialRecord(Message, key=22, versions="0", flexible="0
 
 
 class BeginTransactionRecord(Message, key=23, versions="0", flexible="0+"):
-    """The following records are valid only after EndTransactionRecord (KIP-868)."""
+    """Begins a metadata transaction, whose records take effect only at the EndTransactionRecord (KIP-868)."""
 
     name: string | None = v(default=None, tag=0)
 
 
 class EndTransactionRecord(Message, key=24, versions="0", flexible="0+"):
-    """The records since BeginTransactionRecord are valid."""
+    """Commits the records since the BeginTransactionRecord."""
 
 
 class AbortTransactionRecord(Message, key=25, versions="0", flexible="0+"):

@@ -13,7 +13,7 @@ class ShareGroupMemberMetadataKey(Message, key=10, versions="0"):
 
 
 class ShareGroupMemberMetadataValue(Message, key=10, versions="0", flexible="0+"):
-    """The member's own properties."""
+    """A member's metadata and subscription."""
 
     rack_id: string | None
     client_id: string

@@ -48,7 +48,7 @@ class ShareUpdateKey(Message, key=1, versions="0"):
 
 
 class ShareUpdateValue(Message, key=1, versions="0", flexible="0+"):
-    """The changes. `start_offset` is -1 if it has not changed."""
+    """The changes to a share partition's state. `start_offset` is -1 if it has not changed."""
 
     snapshot_epoch: int32
     leader_epoch: int32

@@ -17,8 +17,10 @@ class LastAssignmentConfig(Struct):
 
 
 class StreamsGroupMetadataValue(Message, key=17, versions="0", flexible="0+"):
-    """The group's epoch and a hash of its topics; the topology epochs that were validated, whose description is stored,
-    and whose description failed, each -1 for none.
+    """The group's epoch and a hash of its topics.
+
+    The three topology epochs are the last that was validated, the one whose description is stored, and the one whose
+    description failed. Each is -1 if there is none.
     """
 
     epoch: int32
@@ -47,7 +49,7 @@ class KeyValue(Struct):
 
 
 class StreamsGroupMemberMetadataValue(Message, key=19, versions="0", flexible="0+"):
-    """The member's own properties. Timeouts in ms."""
+    """A member's metadata. Timeouts are in ms."""
 
     instance_id: string | None
     rack_id: string | None

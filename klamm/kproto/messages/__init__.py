@@ -1,4 +1,4 @@
-"""Each API has one module with its request and its response. Import only those that you need.
+"""Kafka's requests and responses, with one module per API. Import only the modules that you need.
 
 Begin with a short one, such as `heartbeat.py`.
 """

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, int64, string
 
 
 class AddOffsetsToTxnRequest(Message, key=25, versions="0-4", flexible="3+"):
-    """Add the partition of __consumer_offsets with the group to the transaction."""
+    """Add the group's __consumer_offsets partition to the transaction."""
 
     transactional_id: string
     producer_id: int64

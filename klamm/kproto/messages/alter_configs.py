@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class AlterConfigsRequest(Message, key=33, versions="0-2", flexible="2+"):
-    """Settings that are not listed are reset to their defaults. `resource_type` as in DescribeConfigs."""
+    """Replace the resources' configs. Unlisted settings are reset. `resource_type` is as in DescribeConfigs."""
 
     resources: list[AlterConfigsResource]
     validate_only: bool

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class AlterUserScramCredentialsRequest(Message, key=51, versions="0", flexible="0+"):
-    """The client salts and hashes the password itself. `mechanism`: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512."""
+    """Credentials to delete or upsert, already salted and hashed. `mechanism` is 1 for SCRAM-SHA-256, 2 for SHA-512."""
 
     deletions: list[ScramCredentialDeletion]
     upsertions: list[ScramCredentialUpsertion]

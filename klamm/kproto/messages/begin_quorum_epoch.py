@@ -30,7 +30,7 @@ class BeginQuorumEpochRequest(Message, key=53, versions="0-1", flexible="1+"):
 
 
 class BeginQuorumEpochResponse(Message, key=53, versions="0-1", flexible="1+"):
-    """FENCED_LEADER_EPOCH and the newer leader, if there is one."""
+    """The leader and epoch that the voter knows. The error is FENCED_LEADER_EPOCH if its epoch is newer."""
 
     error_code: int16
     topics: list[TopicData]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uint16, u
 
 
 class ControllerRegistrationRequest(Message, key=70, versions="0", flexible="0+"):
-    """`incarnation_id` is new at every start."""
+    """A controller's listeners and supported features. `incarnation_id` is new on every startup."""
 
     controller_id: int32
     incarnation_id: uuid

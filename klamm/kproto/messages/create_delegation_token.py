@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class CreateDelegationTokenRequest(Message, key=38, versions="1-3", flexible="2+"):
-    """`max_lifetime_ms` -1: the broker's limit. v3 has another owner, or "" and null for the requester (KIP-373)."""
+    """Create a token. A `max_lifetime_ms` of -1 means the broker's limit.
+
+    v3 can name another owner (KIP-373). An empty or null owner means the requester.
+    """
 
     owner_principal_type: string | None = v("3+", default="")
     owner_principal_name: string | None = v("3+", default="")

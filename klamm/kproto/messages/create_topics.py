@@ -8,9 +8,9 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int8, int16, int32, 
 class CreateTopicsRequest(Message, key=19, versions="2-7", flexible="5+"):
     """Topics to create. Brokers forward the request to the controller (KIP-590).
 
-    `num_partitions` and `replication_factor` are -1 for the broker's defaults (v4, KIP-464), and with `assignments`,
-    which list the brokers of each partition. `validate_only` creates nothing. `timeout_ms` limits the wait for the
-    controller. v6 can be refused because of a quota (KIP-599).
+    `num_partitions` and `replication_factor` are -1 to use the broker's defaults (v4, KIP-464), and must be -1 if
+    `assignments` lists each partition's brokers. `validate_only` creates nothing. `timeout_ms` limits the wait for the
+    controller. From v6, a quota can reject the request (KIP-599).
     """
 
     topics: list[CreatableTopic]

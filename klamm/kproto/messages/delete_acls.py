@@ -1,4 +1,4 @@
-"""DeleteAcls (API 31): delete access rules by filters. See `create_acls.py` for the numbers."""
+"""DeleteAcls (API 31): delete the ACLs that match filters. See `create_acls.py` for the numeric codes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class DeleteAclsRequest(Message, key=31, versions="1-3", flexible="2+"):
-    """Filters as in DescribeAcls. All rules that match one of them are deleted."""
+    """Filters as in DescribeAcls. Every ACL that matches one of them is deleted."""
 
     filters: list[DeleteAclsFilter]
 
@@ -21,7 +21,7 @@ class DeleteAclsRequest(Message, key=31, versions="1-3", flexible="2+"):
 
 
 class DeleteAclsResponse(Message, key=31, versions="1-3", flexible="2+"):
-    """The deleted rules of each filter."""
+    """The ACLs that each filter has deleted."""
 
     throttle_time_ms: int32 = 0
     filter_results: list[DeleteAclsFilterResult]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class DeleteGroupsRequest(Message, key=42, versions="0-3", flexible="2+"):
-    """Groups by id."""
+    """The ids of the groups to delete."""
 
     groups_names: list[string]
 

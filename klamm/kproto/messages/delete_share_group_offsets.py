@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uuid
 
 
 class DeleteShareGroupOffsetsRequest(Message, key=92, versions="0", flexible="0+"):
-    """Topics by name."""
+    """The topics whose offsets to delete."""
 
     group_id: string
     topics: list[DeleteShareGroupOffsetsRequestTopic]

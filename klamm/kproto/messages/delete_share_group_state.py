@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uuid
 
 
 class DeleteShareGroupStateRequest(Message, key=86, versions="0", flexible="0+"):
-    """Partitions of a group."""
+    """The share partitions whose state to delete."""
 
     group_id: string
     topics: list[DeleteStateData]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, string
 
 
 class DeleteTopicsRequest(Message, key=20, versions="1-6", flexible="4+"):
-    """`topic_names` up to v5, then `topics`, each with either a name or an id (KIP-516)."""
+    """The topics to delete: `topic_names` up to v5, and from v6 `topics`, each with a name or an id (KIP-516)."""
 
     topics: list[DeleteTopicState] = v("6+", default=[])
     topic_names: list[string] = v("0-5", default=[], ignorable=True)

@@ -1,4 +1,4 @@
-"""DescribeAcls (API 29): list access rules by a filter. See `create_acls.py` for the numbers."""
+"""DescribeAcls (API 29): list the ACLs that match a filter. See `create_acls.py` for the numeric codes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class DescribeAclsRequest(Message, key=29, versions="1-3", flexible="2+"):
-    """A filter. A name of null matches all, and 1 matches all types or operations.
+    """An ACL filter. A null string matches any value, and the code 1 matches any type or operation.
 
-    `pattern_type_filter` 2 (match) finds all rules that apply to the name: the literal one, prefixes of it and "*"
-    (KIP-290).
+    A `pattern_type_filter` of 2 (match) finds all ACLs that apply to the name: literal, prefixed and "*" (KIP-290).
     """
 
     resource_type_filter: int8
@@ -22,7 +21,7 @@ class DescribeAclsRequest(Message, key=29, versions="1-3", flexible="2+"):
 
 
 class DescribeAclsResponse(Message, key=29, versions="1-3", flexible="2+"):
-    """The rules that match, by resource."""
+    """The matching ACLs, grouped by resource."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class DescribeClusterRequest(Message, key=60, versions="0-2", flexible="0+"):
-    """`endpoint_type`: 1 brokers, 2 controllers (v1, KIP-919). v2 can include fenced brokers (KIP-1073)."""
+    """Request the brokers (`endpoint_type` 1) or controllers (2; v1, KIP-919). v2 can add fenced brokers (KIP-1073)."""
 
     include_cluster_authorized_operations: bool
     endpoint_type: int8 = v("1+", default=1)

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class DescribeDelegationTokenRequest(Message, key=41, versions="1-3", flexible="2+"):
-    """`owners` null: the tokens of all owners."""
+    """Request the tokens of `owners`, or of all owners if it is null."""
 
     owners: list[DescribeDelegationTokenOwner] | None
 

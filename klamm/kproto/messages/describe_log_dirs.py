@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class DescribeLogDirsRequest(Message, key=35, versions="1-5", flexible="2+"):
-    """`topics` null: all topics."""
+    """Request the log directories of `topics`, or of all topics if it is null."""
 
     topics: list[DescribableLogDirTopic] | None
 
@@ -16,11 +16,10 @@ class DescribeLogDirsRequest(Message, key=35, versions="1-5", flexible="2+"):
 
 
 class DescribeLogDirsResponse(Message, key=35, versions="1-5", flexible="2+"):
-    """Sizes in bytes. `offset_lag` is the lag of a replica; `is_future_key` marks one that is being moved to the
-    directory.
+    """Each log directory's replicas, with sizes in bytes. `is_future_key` marks a replica that is being moved there.
 
-    v3 has an error for the request, v4 the size and free space of the volume, -1 if unknown (KIP-827), v5 whether the
-    directory accepts no new partitions (KIP-1066).
+    v3 adds a top-level error. v4 adds the volume's size and free space, -1 if unknown (KIP-827). v5 adds whether the
+    directory is cordoned, so that it accepts no new partitions (KIP-1066).
     """
 
     throttle_time_ms: int32 = 0

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, uu
 
 
 class DescribeShareGroupOffsetsRequest(Message, key=90, versions="0-1", flexible="0+"):
-    """`topics` null: all topics of a group."""
+    """Request each group's start offsets for `topics`, or for all its topics if that is null."""
 
     groups: list[DescribeShareGroupOffsetsRequestGroup]
 
@@ -20,9 +20,7 @@ class DescribeShareGroupOffsetsRequest(Message, key=90, versions="0-1", flexible
 
 
 class DescribeShareGroupOffsetsResponse(Message, key=90, versions="0-1", flexible="0+"):
-    """Start offsets, -1 if there is none. v1 has the number of records that are not delivered yet, -1 if unknown
-    (KIP-1226).
-    """
+    """The start offsets, -1 if there is none. v1 adds the lag in records, -1 if unknown (KIP-1226)."""
 
     throttle_time_ms: int32 = 0
     groups: list[DescribeShareGroupOffsetsResponseGroup]

@@ -24,10 +24,10 @@ class DescribeTopicPartitionsRequest(Message, key=75, versions="0", flexible="0+
 
 
 class DescribeTopicPartitionsResponse(Message, key=75, versions="0", flexible="0+"):
-    """Topics and partitions. `next_cursor` is the start of the next page, null at the end.
+    """A page of topics and partitions. `next_cursor` is the start of the next page, or null after the last.
 
-    `eligible_leader_replicas` have all committed records although they are not in the ISR. `last_known_elr` are those
-    before an unclean election.
+    `eligible_leader_replicas` have all committed records although they are not in the ISR. `last_known_elr` are
+    replicas that were eligible until they shut down uncleanly.
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)

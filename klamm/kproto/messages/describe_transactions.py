@@ -12,10 +12,10 @@ class DescribeTransactionsRequest(Message, key=65, versions="0", flexible="0+"):
 
 
 class DescribeTransactionsResponse(Message, key=65, versions="0", flexible="0+"):
-    """State, producer and partitions of each.
+    """The state, producer and partitions of each transaction.
 
-    `transaction_state`: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, Dead or
-    PrepareEpochFence. Times are in ms since 1970; the start is -1 outside a transaction.
+    `transaction_state` is Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, Dead or
+    PrepareEpochFence. The start time is in ms since 1970, or -1 outside a transaction.
     """
 
     throttle_time_ms: int32 = 0

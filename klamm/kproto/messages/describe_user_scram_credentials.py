@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class DescribeUserScramCredentialsRequest(Message, key=50, versions="0", flexible="0+"):
-    """`users` null or empty: all users."""
+    """Request the credentials of `users`, or of all users if it is null or empty."""
 
     users: list[UserName] | None
 

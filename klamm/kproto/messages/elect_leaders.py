@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class ElectLeadersRequest(Message, key=43, versions="0-2", flexible="2+"):
-    """`election_type`: 0 the preferred replica, 1 unclean, any live replica. `topic_partitions` null: all."""
+    """Elect leaders for `topic_partitions`, or for all if it is null.
+
+    `election_type` is 0 for preferred, 1 for unclean.
+    """
 
     election_type: int8 = v("1+", default=0)
     topic_partitions: list[TopicPartitions] | None

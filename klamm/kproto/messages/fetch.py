@@ -47,7 +47,7 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
     rack_id: string = v("11+", default="", ignorable=True)
 
     class ReplicaState(Struct):
-        """The follower that sends the request; -1 and -1 for a consumer."""
+        """The follower that sends the request. Both fields are -1 for a consumer."""
 
         replica_id: int32 = -1
         replica_epoch: int64 = -1
@@ -80,12 +80,12 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
 
 
 class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
-    """Record batches of each partition, as they are in the log: the first one can begin before the requested offset.
+    """Each partition's record batches, exactly as in the log, so the first can begin before the requested offset.
 
-    In a session, partitions without news are omitted. Consumers can read up to `high_watermark`, and up to
-    `last_stable_offset` if they read only committed records; `aborted_transactions` (null or empty without any) lists
-    the batches that these consumers skip. `preferred_read_replica` other than -1 redirects the consumer to that broker
-    (v11, KIP-392). v16 has the addresses of new leaders (KIP-951).
+    In a session, unchanged partitions are omitted. Consumers can read up to `high_watermark`, or up to
+    `last_stable_offset` with read_committed. `aborted_transactions` (null or empty if there are none) tells such
+    consumers which batches to skip. A `preferred_read_replica` other than -1 redirects the consumer to that broker
+    (v11, KIP-392). v16 adds the addresses of new leaders (KIP-951).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)
@@ -113,8 +113,9 @@ class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
             records: RecordBytes | None
 
             class EpochEndOffset(Struct):
-                """The position to which the follower must truncate its log; -1 and -1, and therefore not sent, if the
-                logs agree.
+                """Where the follower must truncate its log.
+
+                If the logs agree, both fields are -1 and it is not sent.
                 """
 
                 epoch: int32 = -1

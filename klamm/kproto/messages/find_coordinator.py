@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class FindCoordinatorRequest(Message, key=10, versions="0-6", flexible="3+"):
-    """The key, or several from v4 on (KIP-699).
+    """The key to look up, or several keys from v4 on (KIP-699).
 
-    `key_type`: 0 group id, 1 transactional id (v1, KIP-98), 2 a share partition in the form groupId:topicId:partition
-    (v6, KIP-932).
+    `key_type` is 0 for a group id, 1 for a transactional id (v1, KIP-98), and 2 for a share partition in the form
+    groupId:topicId:partition (v6, KIP-932).
     """
 
     key: string = v("0-3", default="")

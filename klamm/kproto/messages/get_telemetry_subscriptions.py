@@ -12,7 +12,10 @@ class GetTelemetrySubscriptionsRequest(Message, key=71, versions="0", flexible="
 
 
 class GetTelemetrySubscriptionsResponse(Message, key=71, versions="0", flexible="0+"):
-    """Prefixes of the metrics (none: no metrics; one empty prefix: all), the interval, and the compressions."""
+    """The metrics to push, the push interval and the accepted compression types.
+
+    `requested_metrics` holds name prefixes. An empty list means no metrics, and a single empty string means all.
+    """
 
     throttle_time_ms: int32 = 0
     error_code: int16

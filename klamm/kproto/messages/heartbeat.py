@@ -15,7 +15,10 @@ class HeartbeatRequest(Message, key=12, versions="0-4", flexible="4+"):
 
 
 class HeartbeatResponse(Message, key=12, versions="0-4", flexible="4+"):
-    """After REBALANCE_IN_PROGRESS the member joins again. UNKNOWN_MEMBER_ID and ILLEGAL_GENERATION: it was removed."""
+    """An error code. REBALANCE_IN_PROGRESS tells the member to rejoin.
+
+    UNKNOWN_MEMBER_ID and ILLEGAL_GENERATION mean that it is no longer part of the current generation.
+    """
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)
     error_code: int16

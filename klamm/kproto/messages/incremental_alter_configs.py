@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs (API 44): change single settings (KIP-339)."""
+"""IncrementalAlterConfigs (API 44): change individual settings (KIP-339)."""
 
 from __future__ import annotations
 

@@ -23,10 +23,10 @@ class InitProducerIdRequest(Message, key=22, versions="0-6", flexible="2+"):
 
 
 class InitProducerIdResponse(Message, key=22, versions="0-6", flexible="2+"):
-    """Producer id and epoch, -1 with an error. After CONCURRENT_TRANSACTIONS, retry: the last transaction is still
-    ending.
+    """The producer id and epoch, or -1 on error.
 
-    v6 has the prepared transaction that was kept (KIP-939).
+    CONCURRENT_TRANSACTIONS means that the previous transaction is still completing, and the client should retry. v6
+    adds the prepared transaction that was kept (KIP-939).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)

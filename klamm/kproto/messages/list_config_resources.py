@@ -12,7 +12,7 @@ class ListConfigResourcesRequest(Message, key=74, versions="0-1", flexible="0+")
 
 
 class ListConfigResourcesResponse(Message, key=74, versions="0-1", flexible="0+"):
-    """Names and types, with the numbers of DescribeConfigs."""
+    """The resources' names and types. The type codes are those of DescribeConfigs."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

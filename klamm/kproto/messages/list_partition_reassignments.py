@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string
 
 
 class ListPartitionReassignmentsRequest(Message, key=46, versions="0", flexible="0+"):
-    """`topics` null: all topics."""
+    """Request the reassignments of `topics`, or of all topics if it is null."""
 
     timeout_ms: int32 = 60000
     topics: list[ListPartitionReassignmentsTopics] | None = None
@@ -17,7 +17,7 @@ class ListPartitionReassignmentsRequest(Message, key=46, versions="0", flexible=
 
 
 class ListPartitionReassignmentsResponse(Message, key=46, versions="0", flexible="0+"):
-    """All current replicas of each partition, and those that are added and removed."""
+    """Each partition's current replicas, and the replicas being added and removed."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -24,12 +24,14 @@ class MetadataRequest(Message, key=3, versions="0-13", flexible="9+"):
 
 
 class MetadataResponse(Message, key=3, versions="0-13", flexible="9+"):
-    """The brokers with the listener of the request, and the requested topics.
+    """The brokers, with their addresses on the request's listener, and the requested topics.
 
     `controller_id` is -1 if unknown. A KRaft broker returns any live broker, because clients cannot connect to a
     controller. `leader_id` is -1 while a partition has no leader. Authorized operations are bit fields, -2147483648 if
-    not requested. v2 has the cluster id (KIP-78), v5 offline replicas (KIP-112), v7 leader epochs (KIP-320), v10 topic
-    ids (KIP-516), v13 `error_code` REBOOTSTRAP_REQUIRED, after which the client uses its bootstrap addresses again
+    not requested.
+
+    v2 adds the cluster id (KIP-78), v5 offline replicas (KIP-112), v7 leader epochs (KIP-320) and v10 topic ids
+    (KIP-516). In v13, the `error_code` REBOOTSTRAP_REQUIRED sends the client back to its bootstrap addresses
     (KIP-1102).
     """
 

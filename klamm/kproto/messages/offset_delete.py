@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class OffsetDeleteRequest(Message, key=47, versions="0"):
-    """Topics to which the group is not subscribed."""
+    """The partitions whose offsets to delete. The group must not be subscribed to their topics."""
 
     group_id: string
     topics: list[OffsetDeleteRequestTopic]

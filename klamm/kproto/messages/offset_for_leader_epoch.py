@@ -26,7 +26,7 @@ class OffsetForLeaderEpochRequest(Message, key=23, versions="2-4", flexible="4+"
 
 
 class OffsetForLeaderEpochResponse(Message, key=23, versions="2-4", flexible="4+"):
-    """The highest epoch of the leader up to the requested one, and its end offset; -1 if there is none."""
+    """The leader's highest epoch that does not exceed the requested one, and its end offset. -1 if there is none."""
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)
     topics: list[OffsetForLeaderTopicResult]

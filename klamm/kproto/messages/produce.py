@@ -65,7 +65,7 @@ class ProduceResponse(Message, key=0, versions="3-13", flexible="9+"):
                 batch_index_error_message: string | None = None
 
             class LeaderIdAndEpoch(Struct):
-                """-1, and therefore not sent, unless the error is NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH."""
+                """The current leader. It is only sent with NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH."""
 
                 leader_id: int32 = -1
                 leader_epoch: int32 = -1

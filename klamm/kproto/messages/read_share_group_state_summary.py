@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, uu
 
 
 class ReadShareGroupStateSummaryRequest(Message, key=87, versions="0-1", flexible="0+"):
-    """Partitions of a group."""
+    """The share partitions to summarize."""
 
     group_id: string
     topics: list[ReadStateSummaryData]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, int64
 
 
 class RenewDelegationTokenRequest(Message, key=39, versions="1-2", flexible="2+"):
-    """The token expires in `renew_period_ms`; -1: the broker's default."""
+    """Extend the token's expiry to `renew_period_ms` from now, or by the broker's default if that is -1."""
 
     hmac: bytes
     renew_period_ms: int64

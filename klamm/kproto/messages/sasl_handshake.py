@@ -12,7 +12,7 @@ class SaslHandshakeRequest(Message, key=17, versions="0-1"):
 
 
 class SaslHandshakeResponse(Message, key=17, versions="0-1"):
-    """UNSUPPORTED_SASL_MECHANISM with the supported ones, or ILLEGAL_SASL_STATE if the listener has no SASL."""
+    """The supported mechanisms. The error is UNSUPPORTED_SASL_MECHANISM, or ILLEGAL_SASL_STATE without SASL."""
 
     error_code: int16
     mechanisms: list[string]

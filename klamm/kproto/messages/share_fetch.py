@@ -46,9 +46,9 @@ class ShareFetchRequest(Message, key=78, versions="1-2", flexible="0+"):
 
 
 class ShareFetchResponse(Message, key=78, versions="1-2", flexible="0+"):
-    """Record batches, and the acquired records with their delivery counts.
+    """Record batches, and the acquired offset ranges with their delivery counts.
 
-    The client has them for `acquisition_lock_timeout_ms`.
+    The client holds the acquisition locks for `acquisition_lock_timeout_ms`.
     """
 
     throttle_time_ms: int32 = 0

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uuid
 
 
 class ShareGroupDescribeRequest(Message, key=77, versions="1", flexible="0+"):
-    """Groups by id."""
+    """The ids of the groups to describe."""
 
     group_ids: list[string]
     include_authorized_operations: bool

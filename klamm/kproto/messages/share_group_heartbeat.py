@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uuid
 
 
 class ShareGroupHeartbeatRequest(Message, key=76, versions="1", flexible="0+"):
-    """`member_epoch`: 0 joins, -1 leaves, else that of the last response. Topics are null if they have not changed."""
+    """A member's heartbeat. `subscribed_topic_names` is null if it has not changed.
+
+    `member_epoch` is 0 to join, -1 to leave, and otherwise the epoch from the last response.
+    """
 
     group_id: string
     member_id: string

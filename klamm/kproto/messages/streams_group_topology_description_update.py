@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class TopologyDescriptionNode(Struct):
-    """`node_type`: 0 source, 1 processor, 2 sink."""
+    """A node of a topology. `node_type` is 0 for a source, 1 for a processor and 2 for a sink."""
 
     name: string
     node_type: int8

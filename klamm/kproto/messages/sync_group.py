@@ -6,9 +6,9 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class SyncGroupRequest(Message, key=14, versions="0-5", flexible="4+"):
-    """The leader sends `assignments` for all members, the others an empty list. All wait for the leader's.
+    """The leader sends `assignments` for all members, and the others send an empty list and wait for the leader.
 
-    v3 has static members (KIP-345), v5 the protocol type and name, which must match those of the group (KIP-559).
+    v3 adds static members (KIP-345). v5 adds the protocol type and name, which must match the group's (KIP-559).
     """
 
     group_id: string

@@ -1,4 +1,4 @@
-"""WriteTxnMarkers (API 27): a transaction coordinator lets brokers write commit and abort markers."""
+"""WriteTxnMarkers (API 27): a transaction coordinator asks brokers to write commit and abort markers."""
 
 from __future__ import annotations
 
