@@ -28,8 +28,8 @@ def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES
     `batches_seen` and `records_seen` before the corruption, and `stage`: "batches" for splitting the buffer,
     "ensure-valid" for size and CRC, or "records". As in Kafka, an incomplete last batch is not an error.
     """
-    shown: list[dict[str, Any]] = []
-    flat: list[dict[str, Any]] = []
+    batch_rows: list[dict[str, Any]] = []
+    record_rows: list[dict[str, Any]] = []
     batches_seen = 0
     try:
         for batch in records.batches(buffer):
@@ -41,11 +41,11 @@ def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES
             offsets: list[int] = []
             row["record_offsets"] = offsets
             for record in records.iter_records(batch, size_bytes_max):
-                flat.append(_record_json(record, batch.is_control))
+                record_rows.append(_record_json(record, batch.is_control))
                 offsets.append(record.offset)
-            shown.append(row)
+            batch_rows.append(row)
     except (CorruptBatch, codecs.CompressionError) as error:
-        short = isinstance(error, CorruptBatch) and error.stage == "ensure-valid" and batches_seen == len(shown)
+        short = isinstance(error, CorruptBatch) and error.stage == "ensure-valid" and batches_seen == len(batch_rows)
         return {
             "name": "batch",
             "valid": False,
@@ -53,15 +53,15 @@ def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES
             "stage": error.stage,
             "message": error.message,
             "batches_seen": batches_seen + short,
-            "records_seen": len(flat),
+            "records_seen": len(record_rows),
         }
-    magics = {row["magic"] for row in shown}
+    magics = {row["magic"] for row in batch_rows}
     return {
         "name": "batch",
         "magic": None if not magics else magics.pop() if len(magics) == 1 else -1,
-        "compression": shown[0]["compression"] if shown else "none",
-        "batches": shown,
-        "records": flat,
+        "compression": batch_rows[0]["compression"] if batch_rows else "none",
+        "batches": batch_rows,
+        "records": record_rows,
         "valid": True,
     }
 

@@ -241,8 +241,8 @@ def message_class(name: str) -> type[Message]:
         if api == name:
             raise KeyError(name)
         module = API_MODULES[api]
-    found: type[Message] = getattr(importlib.import_module(f"klamm.kproto.{module}"), name)
-    return found
+    cls: type[Message] = getattr(importlib.import_module(f"klamm.kproto.{module}"), name)
+    return cls
 
 
 def message_names() -> list[str]:

@@ -123,12 +123,12 @@ def read_tag_count(data: RecordBytes, position: int) -> tuple[int, int]:
     return count, position
 
 
-def _read_unknown_tag(data: RecordBytes, position: int, tag: int, size: int, found: UnknownTags | None) -> UnknownTags:
+def _read_unknown_tag(data: RecordBytes, position: int, tag: int, size: int, tags: UnknownTags | None) -> UnknownTags:
     if size < 0 or position + size > len(data):
         raise _short()
-    found = [] if found is None else found
-    found.append((tag, bytes(data[position : position + size])))
-    return found
+    tags = [] if tags is None else tags
+    tags.append((tag, bytes(data[position : position + size])))
+    return tags
 
 
 def _read_tags(struct_: Struct, data: RecordBytes, position: int) -> int:
@@ -144,15 +144,15 @@ def _read_tags(struct_: Struct, data: RecordBytes, position: int) -> int:
 def _read_tags_in_steps(struct_: Struct, data: RecordBytes, position: int) -> Generator[None, None, int]:
     """Read a tag section in steps, because a request can have thousands of sections with thousands of tags each."""
     count, position = read_tag_count(data, position)
-    found: UnknownTags | None = None
-    for at in range(count):
+    tags: UnknownTags | None = None
+    for index in range(count):
         tag, position = read_uvarint(data, position)
         size, position = read_uvarint(data, position)
-        found = _read_unknown_tag(data, position, tag, size, found)
+        tags = _read_unknown_tag(data, position, tag, size, tags)
         position += size
-        if not at & STEP_ELEMENTS - 1:
+        if not index & STEP_ELEMENTS - 1:
             yield
-    struct_.unknown_tagged_fields = found  # type: ignore[misc]
+    struct_.unknown_tagged_fields = tags  # type: ignore[misc]
     return position
 
 

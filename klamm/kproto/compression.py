@@ -125,8 +125,8 @@ def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | N
     """Decompress with minimal overhead, for limits up to a megabyte. Return None where `decompress` would raise."""
     try:
         if codec == LZ4 and data[:5] == _LZ4_USUAL_START and (frame := library("lz4.frame")) is not None:
-            opened, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
-            return opened if is_complete else None
+            output, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
+            return output if is_complete else None
         if codec == SNAPPY and data[:8] != _XERIAL_MAGIC:
             return _snappy_block(data, size_bytes_max, size_bytes_max)
         # A low limit would make zstd decompress in tiny steps.

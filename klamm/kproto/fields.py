@@ -231,17 +231,17 @@ class SchemaMeta(type):
         module = sys.modules[namespace["__module__"]].__dict__
 
         def scope(struct: str) -> type[Struct]:
-            found = namespace.get(struct) or module.get(struct)
-            if found is None:
+            struct_class = namespace.get(struct) or module.get(struct)
+            if struct_class is None:
                 raise TypeError(f"{name}: {struct} is neither a field type nor a struct declared above")
-            return found  # type: ignore[no-any-return]
+            return struct_class  # type: ignore[no-any-return]
 
         fields = []
         for field_name, annotation in annotations.items():
             if annotation.startswith("ClassVar"):
                 continue
-            given = namespace.pop(field_name, _PLAIN)
-            spec = given if type(given) is FieldSpec else _PLAIN._replace(default=given)
+            declared = namespace.pop(field_name, _PLAIN)
+            spec = declared if type(declared) is FieldSpec else _PLAIN._replace(default=declared)
             fields.append(Field(field_name, annotation, spec, scope))
             for former in spec.formerly or ():
                 if former not in annotations:  # otherwise another field now has that name

@@ -102,9 +102,9 @@ class SpareBuffers:
 
     def take(self, size: int) -> bytearray | None:
         """Take a buffer of at least `size` bytes that no memoryview refers to. Return None if there is none."""
-        for at, buffer in enumerate(self._buffers):
+        for index, buffer in enumerate(self._buffers):
             if len(buffer) >= size and _is_free(buffer):
-                del self._buffers[at]
+                del self._buffers[index]
                 self._size -= len(buffer)
                 return buffer
         return None

@@ -135,14 +135,14 @@ def _integer(form: Any, low: int, high: int) -> int:
 
 def unknown_tags(struct: Struct) -> list[dict[str, Any]]:
     """Return all unknown tagged fields in `struct`, each with the path of the struct that holds it."""
-    found: list[dict[str, Any]] = []
-    _collect_tags(struct, [], found)
-    return found
+    tags: list[dict[str, Any]] = []
+    _collect_tags(struct, [], tags)
+    return tags
 
 
-def _collect_tags(struct: Struct, path: list[str | int], found: list[dict[str, Any]]) -> None:
+def _collect_tags(struct: Struct, path: list[str | int], tags: list[dict[str, Any]]) -> None:
     for tag, data in struct.unknown_tagged_fields or ():
-        found.append({"path": path, "tag": tag, "hex": data.hex()})
+        tags.append({"path": path, "tag": tag, "hex": data.hex()})
     for field in struct.__schema__.fields:
         value = getattr(struct, field.name)
         if field.struct is None or value is None:
@@ -150,9 +150,9 @@ def _collect_tags(struct: Struct, path: list[str | int], found: list[dict[str, A
         name = json_name(field.name)
         if field.array:
             for i, item in enumerate(value):
-                _collect_tags(item, [*path, name, i], found)
+                _collect_tags(item, [*path, name, i], tags)
         else:
-            _collect_tags(value, [*path, name], found)
+            _collect_tags(value, [*path, name], tags)
 
 
 def add_unknown_tags(message: Message, tags: list[dict[str, Any]]) -> None:

@@ -138,7 +138,7 @@ def _inner_records(view: memoryview, size_bytes_max: int) -> list[Record]:
         raise InvalidRecord("compressed message set without a value")
     data = memoryview(codecs.decompress(codec, value, size_bytes_max, ignore_lz4_header_checksum=magic == 0))
     append_time = _timestamp(view, magic) if magic and attributes & LOG_APPEND_TIME else None
-    found: list[Record] = []
+    records: list[Record] = []
     position = 0
     while len(data) - position >= LOG_OVERHEAD:
         size: int = _INT32.unpack_from(data, position + 8)[0]
@@ -147,20 +147,22 @@ def _inner_records(view: memoryview, size_bytes_max: int) -> list[Record]:
         after = position + LOG_OVERHEAD + size
         if after > len(data):
             break
-        one = data[position:after]
-        _check(one, "records")
-        inner_offset, _, _, inner_magic, inner_attributes = _MESSAGE.unpack_from(one)
+        message = data[position:after]
+        _check(message, "records")
+        inner_offset, _, _, inner_magic, inner_attributes = _MESSAGE.unpack_from(message)
         if inner_magic not in (0, 1):
             raise InvalidRecord(f"message of version {inner_magic} in a set of version {magic}")
         if inner_attributes & COMPRESSION_MASK:
             raise InvalidRecord("compressed message in a compressed message set")
-        found.append(_record(one, inner_offset, append_time))
+        records.append(_record(message, inner_offset, append_time))
         position = after
-    if not found:
+    if not records:
         raise InvalidRecord("compressed message set without messages")
     if magic == 0 or offset == 0:
-        return found
-    base = offset - found[-1].offset
+        return records
+    base = offset - records[-1].offset
     if base < 0:
-        raise InvalidRecord(f"offset {offset} of the message set is below that of its last message, {found[-1].offset}")
-    return [record._replace(offset=base + record.offset) for record in found]
+        raise InvalidRecord(
+            f"offset {offset} of the message set is below that of its last message, {records[-1].offset}"
+        )
+    return [record._replace(offset=base + record.offset) for record in records]

@@ -91,17 +91,17 @@ def _coordinator(record: Record, modules: tuple[str, ...]) -> Decoded:
             return Decoded(error=f"unknown record type {type_id}")
         key_class, value_class = classes
         key = key_class.decode_from(record.key, 2, 0)[0]
-        shown = {"type": type_id, "name": key_class.__name__.removesuffix("Key"), "data": _json(key, 0)}
+        key_json = {"type": type_id, "name": key_class.__name__.removesuffix("Key"), "data": _json(key, 0)}
         if record.value is None:
-            return Decoded(shown)
+            return Decoded(key_json)
         version = _int16(record.value)
         low, high = value_class.__schema__.versions
         if not low <= version <= high:
-            return Decoded(shown, error=f"{value_class.__name__} in version {version}, known are {low} to {high}")
+            return Decoded(key_json, error=f"{value_class.__name__} in version {version}, known are {low} to {high}")
         value = _json(value_class.decode_from(record.value, 2, version)[0], version)
     except ProtocolError as error:
         return Decoded(error=str(error))
-    return Decoded(shown, {"version": version, "data": value})
+    return Decoded(key_json, {"version": version, "data": value})
 
 
 def _offsets(record: Record) -> Decoded:
@@ -164,9 +164,9 @@ def _frame(record: Record, module: str) -> Decoded:
     if not value:
         return Decoded(error="the record has no value")
     try:
-        frame, at = read_uvarint(value, 0)
-        type_id, at = read_uvarint(value, at)
-        version, at = read_uvarint(value, at)
+        frame, position = read_uvarint(value, 0)
+        type_id, position = read_uvarint(value, position)
+        version, position = read_uvarint(value, position)
         if frame != _FRAME_VERSION:
             return Decoded(error=f"unknown frame version {frame}")
         cls = _framed(module).get(type_id)
@@ -175,7 +175,7 @@ def _frame(record: Record, module: str) -> Decoded:
         low, high = cls.__schema__.versions
         if not low <= version <= high:
             return Decoded(error=f"{cls.__name__} in version {version}, known are {low} to {high}")
-        message, end = cls.decode_from(value, at, version)
+        message, end = cls.decode_from(value, position, version)
         if end < len(value):
             return Decoded(error=f"{len(value) - end} extra bytes after {cls.__name__}")
         return Decoded(None, {"type": type_name(cls), "version": version, "data": _json(message, version)})
@@ -208,19 +208,19 @@ def decode_control(record: Record) -> dict[str, Any]:
     """Decode a control record to a dict with `control_type` and the body in `control`, or with an `error`."""
     try:
         type_id = records.control_type(record.key)
-        shown: dict[str, Any] = {"control_type": records.control_name(type_id)}
+        result: dict[str, Any] = {"control_type": records.control_name(type_id)}
         name = _CONTROL_BODIES.get(type_id)
         if name is None:
-            return {**shown, "control_type_id": type_id}
+            return {**result, "control_type_id": type_id}
         cls, data = catalog.message_class(name), record.value or b""
         version = _int16(data)
         # As in Kafka, newer versions are read as the latest known one.
         version = min(max(version, 0), cls.__schema__.versions[1])
         if name == "EndTxnMarker":
-            shown["control"] = _json(cls.decode_from(data, 2, version)[0], version)
+            result["control"] = _json(cls.decode_from(data, 2, version)[0], version)
         else:
-            shown["control"] = _json(cls.decode_from(data, 0, version)[0], version)
-        return shown
+            result["control"] = _json(cls.decode_from(data, 0, version)[0], version)
+        return result
     except (ProtocolError, InvalidRecord) as error:
         return {"error": str(error)}
 

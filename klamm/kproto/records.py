@@ -113,15 +113,15 @@ def batches(buffer: RecordBytes) -> Iterator[Batch]:
         after = position + LOG_OVERHEAD + size
         if after > end:
             return
-        one = view[position:after]
+        batch_view = view[position:after]
         if magic == MAGIC:
             if size < HEADER_SIZE - LOG_OVERHEAD:
                 raise CorruptBatch(f"batch of {size + LOG_OVERHEAD} bytes is smaller than its header")
-            yield _new(Batch, (*unpack(one), one))
+            yield _new(Batch, (*unpack(batch_view), batch_view))
         else:
             from klamm.kproto import legacy_records
 
-            yield legacy_records.read_batch(one)
+            yield legacy_records.read_batch(batch_view)
         position = after
 
 
@@ -237,7 +237,7 @@ def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BY
         raise InvalidRecord(f"invalid number of records: {batch.count}")
     if batch.count == 0:
         return
-    found = decode_records(
+    decoded = decode_records(
         payload(batch, size_bytes_max),
         batch.count,
         batch.base_offset,
@@ -246,10 +246,10 @@ def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BY
         batch.base_sequence,
     )
     if batch.attributes & COMPRESSION_MASK:
-        found = iter(list(found))
+        decoded = iter(list(decoded))
     if batch.base_offset >= _SAFE or not -_SAFE < batch.base_timestamp < _SAFE:  # sums can exceed int64
-        found = (r._replace(offset=wrap(r.offset), timestamp=wrap(r.timestamp)) for r in found)
-    yield from found
+        decoded = (r._replace(offset=wrap(r.offset), timestamp=wrap(r.timestamp)) for r in decoded)
+    yield from decoded
 
 
 def control_type(key: bytes | None) -> int:
