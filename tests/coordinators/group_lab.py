@@ -1,4 +1,4 @@
-"""A group coordinator on one partition in memory, and members that send requests to it."""
+"""Test harness: a group coordinator on an in-memory partition, and simulated classic members."""
 
 from __future__ import annotations
 

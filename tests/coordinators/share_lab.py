@@ -1,4 +1,4 @@
-"""A share coordinator on one partition in memory, for the topic t with two partitions."""
+"""Test harness: a share coordinator on an in-memory partition, and a topic "t" with two partitions."""
 
 from __future__ import annotations
 

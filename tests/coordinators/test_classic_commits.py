@@ -1,4 +1,4 @@
-"""Classic groups on a log that commits late or refuses records."""
+"""Classic groups when the log commits late or an append fails."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The coordinator: finds the shard of a group, and responds with errors if there is none."""
+"""The group coordinator routes requests to the group's shard, and returns errors if the shard is unavailable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the coordinator remembers of its groups."""
+"""The history of group events that the coordinator records."""
 
 from __future__ import annotations
 

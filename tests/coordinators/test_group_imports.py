@@ -1,4 +1,4 @@
-"""A type of group costs no imports until its first request or record."""
+"""A group type's modules are not imported until its first request or record."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Offsets, listings and deletions with a group of a type that they have never seen."""
+"""Offset handling, listing and deletion work with any group type that implements the `Group` interface."""
 
 from __future__ import annotations
 

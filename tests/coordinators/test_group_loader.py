@@ -1,4 +1,4 @@
-"""Loading groups from a log: in steps, with errors for clients meanwhile, and from damaged logs."""
+"""Loading groups from the log: incremental loading, the errors that clients get meanwhile, and corrupt logs."""
 
 from __future__ import annotations
 

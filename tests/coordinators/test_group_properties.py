@@ -1,4 +1,4 @@
-"""Random histories of clients, clocks and restarts: replaying the log restores the state."""
+"""Randomized sequences of requests, clock changes and restarts: replaying the log restores the state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A member costs the same in large and small groups. Costs are bytecodes, which do not depend on the machine."""
+"""A member's requests cost the same in large and small groups. Cost is counted in bytecodes, not in time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Groups in the partition that klamm once used for names with a negative hash."""
+"""Migration of groups that earlier klamm versions stored in the wrong partition because of a negative hash."""
 
 from __future__ import annotations
 

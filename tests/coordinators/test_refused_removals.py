@@ -1,4 +1,4 @@
-"""Members whose removal the log refuses for a while: later they are removed all the same."""
+"""A member whose removal cannot be written to the log is still removed later."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A commit whose expiry time does not fit an int64 gets the greatest one."""
+"""An offset expiry time that would overflow an int64 is clamped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The runtime with a shard of its own, which counts: everything that a kind of coordinator can rely on."""
+"""The guarantees of the coordinator runtime, tested with a minimal shard that holds counters."""
 
 from __future__ import annotations
 

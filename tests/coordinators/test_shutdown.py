@@ -1,4 +1,4 @@
-"""A stopping broker coordinates its groups until another one leads their partitions."""
+"""During a controlled shutdown, a broker keeps coordinating its groups until their partitions have a new leader."""
 
 from __future__ import annotations
 

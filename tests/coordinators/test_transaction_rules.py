@@ -1,4 +1,4 @@
-"""Who may do what with a transactional id: Kafka's rules for epochs, retries and fencing."""
+"""Kafka's rules for transactional ids: epochs, retries and fencing."""
 
 from __future__ import annotations
 

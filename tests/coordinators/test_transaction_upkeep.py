@@ -1,4 +1,4 @@
-"""Work without requests: transactions that time out, ids that expire, and what the log keeps."""
+"""Background work of the transaction coordinator: transaction timeouts, id expiry, and the records it writes."""
 
 from __future__ import annotations
 

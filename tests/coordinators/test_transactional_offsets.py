@@ -1,4 +1,4 @@
-"""Offsets that are committed in a transaction (TxnOffsetCommit) and count when it ends."""
+"""Offsets committed with TxnOffsetCommit, which take effect only when the transaction commits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""While a follower lags: administrators read the committed state at once, and no response waits forever."""
+"""While a follower lags, admin requests see the committed state immediately, and other responses time out."""
 
 from __future__ import annotations
 

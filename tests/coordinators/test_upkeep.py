@@ -1,4 +1,4 @@
-"""Cleanups of more offsets than fit one batch, or one turn of the event loop."""
+"""Cleanup of more offsets than fit in one batch or one event loop iteration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A transaction coordinator on one partition in memory, and brokers that lead the partitions of transactions."""
+"""Test harness: a transaction coordinator on an in-memory partition, and fake leaders that receive its markers."""
 
 from __future__ import annotations
 

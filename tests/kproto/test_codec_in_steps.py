@@ -1,4 +1,4 @@
-"""Codecs in steps: the same results as the others for all messages, and no long step."""
+"""The incremental codecs give the same results as the regular ones for all messages, and no step is long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compression: Kafka's formats, everything that its readers accept, and limits for any input."""
+"""Compression: Kafka's formats, every variant that Kafka's readers accept, and size limits for any input."""
 
 from __future__ import annotations
 

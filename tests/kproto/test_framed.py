@@ -1,4 +1,4 @@
-"""Log records with their prefixes: the same bytes as Kafka's, read and written by the modules that use them."""
+"""Log records with their type and version prefixes are read and written with the same bytes as in Kafka."""
 
 from __future__ import annotations
 

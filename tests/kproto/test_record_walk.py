@@ -1,4 +1,4 @@
-"""The check of a batch's records: the native and the Python version agree with each other and with Kafka's reader."""
+"""Record validation: the native and Python implementations agree with each other and with Kafka's reader."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Batches that Kafka wrote or damaged: read like Kafka, and built again with the same bytes."""
+"""Valid and corrupt batches recorded from Kafka are read as Kafka reads them, and rebuilt with the same bytes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A group coordinator with topics, and members that use the consumer protocol."""
+"""Test harness: a group coordinator with topics, and simulated members that use the consumer protocol."""
 
 from __future__ import annotations
 

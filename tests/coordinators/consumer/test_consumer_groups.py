@@ -1,4 +1,4 @@
-"""Members of consumer groups join, get and give up partitions, and leave."""
+"""Consumer group members join, receive and revoke partitions, and leave."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Groups change their protocol while their members go on, one after another."""
+"""Online migration between the classic and consumer protocols, one member at a time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Random histories of consumer groups: no partition has two owners, and in the end each has one."""
+"""Randomized consumer group scenarios: no partition ever has two owners, and each ends up with one."""
 
 from __future__ import annotations
 

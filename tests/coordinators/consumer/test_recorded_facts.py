@@ -1,4 +1,4 @@
-"""Assignors, patterns and hashes of topics against what Kafka's own classes do (tests/data/groups)."""
+"""Compares assignors, regexes and topic hashes with results recorded from Kafka's classes (tests/data/groups)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A group coordinator with topics, members of share groups, and a share coordinator that a test can hold back."""
+"""Test harness: a group coordinator with topics, share group members, and a fake share coordinator that can stall."""
 
 from __future__ import annotations
 

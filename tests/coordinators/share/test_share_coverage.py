@@ -1,4 +1,4 @@
-"""Whatever happens to the members of a share group, all partitions have a member in the end."""
+"""Randomized share group scenarios: every partition ends up assigned to a member."""
 
 from __future__ import annotations
 

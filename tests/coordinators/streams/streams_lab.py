@@ -1,4 +1,4 @@
-"""Members of streams groups, at the group coordinator of `ConsumerLab`."""
+"""Test harness: simulated streams group members, on the group coordinator of `ConsumerLab`."""
 
 from __future__ import annotations
 

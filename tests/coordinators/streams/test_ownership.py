@@ -1,4 +1,4 @@
-"""Random histories of streams groups: no task has two owners, and in the end each has one."""
+"""Randomized streams group scenarios: no task ever has two owners, and each ends up with one."""
 
 from __future__ import annotations
 

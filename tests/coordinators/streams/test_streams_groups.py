@@ -1,4 +1,4 @@
-"""Members of streams groups: tasks, epochs, deadlines, and what another coordinator reads from the log."""
+"""Streams group members: tasks, epochs, timeouts, and reloading the group from the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Assignments of tasks against those of Kafka's own class (tests/data/groups)."""
+"""Compares task assignments with results recorded from Kafka's assignor (tests/data/groups)."""
 
 from __future__ import annotations
 
