@@ -69,8 +69,14 @@ def test_the_messages_of_troubleshooting_are_klamms():
 
 def test_the_readme_has_the_measured_figures():
     readme, report = text(ROOT / "README.md"), json.loads(text(KLAMM))
-    assert f"Of {report['answers']:,} responses,\n**{share(report)} are equal**" in readme
+    assert f"Of {report['answers']:,} responses, **{share(report)} are equal**" in readme
     assert report["unexplained"] == 0
+
+
+def test_architecture_names_each_file_with_its_folder():
+    paths = re.findall(r"`([\w./]+(?:\.py|\.c|/))`", text(ROOT / "ARCHITECTURE.md"))
+    missing = [path for path in paths if not (ROOT / "klamm" / path).exists() and not (ROOT / path).exists()]
+    assert len(paths) > 100 and missing == []
 
 
 def test_generated_files_are_current():

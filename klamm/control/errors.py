@@ -18,15 +18,15 @@ class ClusterError(RuntimeError):
 
 
 class ControlError(ClusterError):
-    """A control has failed.
-
-    `status` is the HTTP status, for example 404 for an unknown topic and 408 for a timeout. `saw` is the state that the
-    control last observed, as plain data, or None.
-    """
+    """A control has failed."""
 
     def __init__(self, status: int, message: str, saw: Any = None) -> None:
         super().__init__(status, message, saw)
-        self.status, self.message, self.saw = status, message, saw
+        self.message = message
+        self.status = status
+        """The HTTP status, for example 404 for an unknown topic and 408 for a timeout."""
+        self.saw = saw
+        """The state that the control last observed, as plain data, or None."""
 
     def __str__(self) -> str:
         return self.message
