@@ -26,7 +26,7 @@ _FRAME_VERSION: Final = 1
 _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
-class Decoded(NamedTuple):
+class DecodedRecord(NamedTuple):
     """A record's key and value as JSON values, or None for null. `error` says why they could not be decoded."""
 
     key: Any = None
@@ -34,7 +34,7 @@ class Decoded(NamedTuple):
     error: str | None = None
 
 
-Decoder = Callable[[Record], Decoded]
+Decoder = Callable[[Record], DecodedRecord]
 
 STRING: Final = "string"
 OFFSETS: Final = "offsets"
@@ -66,8 +66,8 @@ def _text(data: bytes | None) -> str | None:
     return None if data is None else data.decode("utf-8", "replace")
 
 
-def _string(record: Record) -> Decoded:
-    return Decoded(_text(record.key), _text(record.value))
+def _string(record: Record) -> DecodedRecord:
+    return DecodedRecord(_text(record.key), _text(record.value))
 
 
 # -- records with a typed key (coordinators) --
@@ -81,30 +81,32 @@ def _typed(modules: tuple[str, ...]) -> dict[int, tuple[type[Message], type[Mess
     return {key.__schema__.key: (key, value) for key, value in pairs}
 
 
-def _coordinator(record: Record, modules: tuple[str, ...]) -> Decoded:
+def _coordinator(record: Record, modules: tuple[str, ...]) -> DecodedRecord:
     if record.key is None:
-        return Decoded(error="the record has no key")
+        return DecodedRecord(error="the record has no key")
     try:
         type_id = _int16(record.key)
         classes = _typed(modules).get(type_id)
         if classes is None:
-            return Decoded(error=f"unknown record type {type_id}")
+            return DecodedRecord(error=f"unknown record type {type_id}")
         key_class, value_class = classes
         key = key_class.decode_from(record.key, 2, 0)[0]
         key_json = {"type": type_id, "name": key_class.__name__.removesuffix("Key"), "data": _json(key, 0)}
         if record.value is None:
-            return Decoded(key_json)
+            return DecodedRecord(key_json)
         version = _int16(record.value)
         low, high = value_class.__schema__.versions
         if not low <= version <= high:
-            return Decoded(key_json, error=f"{value_class.__name__} in version {version}, known are {low} to {high}")
+            return DecodedRecord(
+                key_json, error=f"{value_class.__name__} in version {version}, known are {low} to {high}"
+            )
         value = _json(value_class.decode_from(record.value, 2, version)[0], version)
     except ProtocolError as error:
-        return Decoded(error=str(error))
-    return Decoded(key_json, {"version": version, "data": value})
+        return DecodedRecord(error=str(error))
+    return DecodedRecord(key_json, {"version": version, "data": value})
 
 
-def _offsets(record: Record) -> Decoded:
+def _offsets(record: Record) -> DecodedRecord:
     decoded = _coordinator(
         record, ("formats.group_records", "formats.share_group_records", "formats.streams_group_records")
     )
@@ -137,11 +139,11 @@ def _embedded(name: str, base64: str) -> dict[str, Any]:
     return _json(cls.decode_from(data, 2, version)[0], version)
 
 
-def _transaction_log(record: Record) -> Decoded:
+def _transaction_log(record: Record) -> DecodedRecord:
     return _coordinator(record, ("formats.transaction_records",))
 
 
-def _share_group_state(record: Record) -> Decoded:
+def _share_group_state(record: Record) -> DecodedRecord:
     return _coordinator(record, ("formats.share_state_records",))
 
 
@@ -159,35 +161,35 @@ def type_name(cls: type[Message]) -> str:
     return _WORD.sub("_", cls.__name__).upper()
 
 
-def _frame(record: Record, module: str) -> Decoded:
+def _frame(record: Record, module: str) -> DecodedRecord:
     value = record.value
     if not value:
-        return Decoded(error="the record has no value")
+        return DecodedRecord(error="the record has no value")
     try:
         frame, position = read_uvarint(value, 0)
         type_id, position = read_uvarint(value, position)
         version, position = read_uvarint(value, position)
         if frame != _FRAME_VERSION:
-            return Decoded(error=f"unknown frame version {frame}")
+            return DecodedRecord(error=f"unknown frame version {frame}")
         cls = _framed(module).get(type_id)
         if cls is None:
-            return Decoded(error=f"unknown record type {type_id}")
+            return DecodedRecord(error=f"unknown record type {type_id}")
         low, high = cls.__schema__.versions
         if not low <= version <= high:
-            return Decoded(error=f"{cls.__name__} in version {version}, known are {low} to {high}")
+            return DecodedRecord(error=f"{cls.__name__} in version {version}, known are {low} to {high}")
         message, end = cls.decode_from(value, position, version)
         if end < len(value):
-            return Decoded(error=f"{len(value) - end} extra bytes after {cls.__name__}")
-        return Decoded(None, {"type": type_name(cls), "version": version, "data": _json(message, version)})
+            return DecodedRecord(error=f"{len(value) - end} extra bytes after {cls.__name__}")
+        return DecodedRecord(None, {"type": type_name(cls), "version": version, "data": _json(message, version)})
     except (ProtocolError, IndexError) as error:
-        return Decoded(error=str(error))
+        return DecodedRecord(error=str(error))
 
 
-def _cluster_metadata(record: Record) -> Decoded:
+def _cluster_metadata(record: Record) -> DecodedRecord:
     return _frame(record, "formats.metadata_records")
 
 
-def _remote_log_metadata(record: Record) -> Decoded:
+def _remote_log_metadata(record: Record) -> DecodedRecord:
     return _frame(record, "formats.remote_log_records")
 
 

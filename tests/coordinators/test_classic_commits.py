@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from klamm.kproto import errors
-from tests.coordinators.group_lab import GroupLab, Member, result
+from tests.coordinators.group_harness import GroupHarness, Member, result
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab()
+async def lab() -> GroupHarness:
+    return GroupHarness()
 
 
-def completing(lab: GroupLab) -> tuple[Member, Member]:
+def completing(lab: GroupHarness) -> tuple[Member, Member]:
     """Two members after the join phase; the leader is the first."""
     one, two = lab.member(), lab.member()
     one.join()
@@ -23,7 +23,7 @@ def completing(lab: GroupLab) -> tuple[Member, Member]:
     return (one, two) if one.joined().leader == one.id else (two, one)
 
 
-async def test_an_assignment_is_sent_once_it_is_committed(lab: GroupLab) -> None:
+async def test_an_assignment_is_sent_once_it_is_committed(lab: GroupHarness) -> None:
     leader, follower = completing(lab)
     lab.partition.commits = False
     follower.ask_sync()
@@ -35,7 +35,7 @@ async def test_an_assignment_is_sent_once_it_is_committed(lab: GroupLab) -> None
     assert result(late).assignment == b"2"
 
 
-async def test_a_refused_assignment_starts_another_rebalance(lab: GroupLab) -> None:
+async def test_a_refused_assignment_starts_another_rebalance(lab: GroupHarness) -> None:
     leader, follower = completing(lab)
     follower.ask_sync()
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
@@ -49,7 +49,7 @@ async def test_a_refused_assignment_starts_another_rebalance(lab: GroupLab) -> N
     assert leader.joined().generation_id == follower.joined().generation_id == 2
 
 
-async def test_a_rebalance_between_append_and_commit_fails_pending_syncs(lab: GroupLab) -> None:
+async def test_a_rebalance_between_append_and_commit_fails_pending_syncs(lab: GroupHarness) -> None:
     leader, follower = completing(lab)
     lab.partition.commits = False
     follower.ask_sync()
@@ -73,7 +73,7 @@ async def test_a_rebalance_between_append_and_commit_fails_pending_syncs(lab: Gr
         (errors.CORRUPT_MESSAGE, errors.CORRUPT_MESSAGE),
     ],
 )
-async def test_error_codes_of_refused_appends(lab: GroupLab, refused: int, expected: int) -> None:
+async def test_error_codes_of_refused_appends(lab: GroupHarness, refused: int, expected: int) -> None:
     lab.partition.refuse = refused
     assert lab.commit("g", 1) == expected
     assert lab.member().ask_join().error_code == expected
@@ -82,7 +82,7 @@ async def test_error_codes_of_refused_appends(lab: GroupLab, refused: int, expec
     assert lab.commit("g", 2) == 0
 
 
-async def test_a_static_member_keeps_its_id_if_the_new_one_cannot_be_stored(lab: GroupLab) -> None:
+async def test_a_static_member_keeps_its_id_if_the_new_one_cannot_be_stored(lab: GroupHarness) -> None:
     old = lab.member(instance="i", protocols={"range": b"old"})
     new = lab.member(instance="i", protocols={"range": b"new"}, session_timeout_ms=60000)
     lab.stable(old)
@@ -98,7 +98,7 @@ async def test_a_static_member_keeps_its_id_if_the_new_one_cannot_be_stored(lab:
     assert old.heartbeat() == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_the_response_to_a_static_member_waits_for_the_commit_of_its_id(lab: GroupLab) -> None:
+async def test_the_response_to_a_static_member_waits_for_the_commit_of_its_id(lab: GroupHarness) -> None:
     old, new = lab.member(instance="i"), lab.member(instance="i")
     lab.stable(old)
     lab.partition.commits = False
@@ -113,7 +113,7 @@ async def test_the_response_to_a_static_member_waits_for_the_commit_of_its_id(la
     assert old.heartbeat() == errors.FENCED_INSTANCE_ID
 
 
-async def test_lost_leadership_fails_all_pending_requests(lab: GroupLab) -> None:
+async def test_lost_leadership_fails_all_pending_requests(lab: GroupHarness) -> None:
     leader, follower = completing(lab)
     follower.ask_sync()
     joining = lab.member(group="h").join()

@@ -6,15 +6,15 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
-from tests.coordinators.group_lab import SETTINGS, GroupLab, subscription
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, subscription
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab()
+async def lab() -> GroupHarness:
+    return GroupHarness()
 
 
-async def test_one_member_from_join_to_leave(lab: GroupLab) -> None:
+async def test_one_member_from_join_to_leave(lab: GroupHarness) -> None:
     member = lab.member()
     first = member.ask_join()
     assert first.error_code == errors.MEMBER_ID_REQUIRED
@@ -37,7 +37,7 @@ async def test_one_member_from_join_to_leave(lab: GroupLab) -> None:
     assert member.heartbeat() == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_records_of_a_first_generation(lab: GroupLab) -> None:
+async def test_records_of_a_first_generation(lab: GroupHarness) -> None:
     member = lab.member()
     lab.stable(member)
     member.commit(7)
@@ -75,7 +75,7 @@ async def test_records_of_a_first_generation(lab: GroupLab) -> None:
     )
 
 
-async def test_second_member_rebalances_the_first(lab: GroupLab) -> None:
+async def test_second_member_rebalances_the_first(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     lab.stable(first)
     second.join()
@@ -93,7 +93,7 @@ async def test_second_member_rebalances_the_first(lab: GroupLab) -> None:
 
 
 async def test_initial_delay_gathers_members() -> None:
-    lab = GroupLab(SETTINGS._replace(initial_rebalance_delay_ms=3000))
+    lab = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
     first, second = lab.member().join(), lab.member()
     lab.advance(2000)
     second.join()
@@ -104,7 +104,7 @@ async def test_initial_delay_gathers_members() -> None:
 
 
 async def test_initial_delay_ends_with_the_rebalance_timeout() -> None:
-    lab = GroupLab(SETTINGS._replace(initial_rebalance_delay_ms=3000))
+    lab = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
     first = lab.member(rebalance_timeout_ms=7000).join()
     for _ in range(3):
         lab.member(rebalance_timeout_ms=7000).join()
@@ -112,7 +112,7 @@ async def test_initial_delay_ends_with_the_rebalance_timeout() -> None:
     assert not first.waits
 
 
-async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(lab: GroupLab) -> None:
+async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     lab.stable(first, second)
     for _ in range(3):
@@ -124,7 +124,7 @@ async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(lab
     assert second.heartbeat() == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_member_that_does_not_rejoin_is_removed(lab: GroupLab) -> None:
+async def test_member_that_does_not_rejoin_is_removed(lab: GroupHarness) -> None:
     first, second, third = lab.member(rebalance_timeout_ms=8000), lab.member(rebalance_timeout_ms=8000), lab.member()
     lab.stable(first, second)
     third.rebalance_timeout_ms = 8000
@@ -137,7 +137,7 @@ async def test_member_that_does_not_rejoin_is_removed(lab: GroupLab) -> None:
     assert {m.member_id for m in first.joined().members} == {first.id, third.joined().member_id}
 
 
-async def test_group_survives_a_restart(lab: GroupLab) -> None:
+async def test_group_survives_a_restart(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     lab.stable(first, second)
     first.commit(5)

@@ -6,12 +6,12 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
-from tests.coordinators.group_lab import GroupLab, Member, result, subscription
+from tests.coordinators.group_harness import GroupHarness, Member, result, subscription
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab()
+async def lab() -> GroupHarness:
+    return GroupHarness()
 
 
 def owning(*partitions: int) -> bytes:
@@ -30,7 +30,7 @@ def rebalance(leader: Member, followers: list[Member], assignments: dict[str, by
     return [member.synced().assignment for member in (leader, *followers)]
 
 
-async def test_eager_members_join_and_leave_one_by_one(lab: GroupLab) -> None:
+async def test_eager_members_join_and_leave_one_by_one(lab: GroupHarness) -> None:
     members: list[Member] = []
     for generation in range(1, 6):
         members.append(lab.member().join())
@@ -54,7 +54,7 @@ async def test_eager_members_join_and_leave_one_by_one(lab: GroupLab) -> None:
     assert lab.describe("g").group_state == "Stable"
 
 
-async def test_cooperative_members_hand_partitions_over_in_two_rebalances(lab: GroupLab) -> None:
+async def test_cooperative_members_hand_partitions_over_in_two_rebalances(lab: GroupHarness) -> None:
     """KIP-429: the first revokes partitions, their owner rejoins at once, and the second assigns them."""
     first = lab.member(protocols={"cooperative-sticky": owning()})
     second = lab.member(protocols={"cooperative-sticky": owning()})
@@ -75,7 +75,7 @@ async def test_cooperative_members_hand_partitions_over_in_two_rebalances(lab: G
     assert first.generation == 3
 
 
-async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(lab: GroupLab) -> None:
+async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     lab.stable(first, second)
     leader_id = lab.shard.groups["g"].leader_id
@@ -87,7 +87,7 @@ async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(la
     assert follower.waits
 
 
-async def test_repeated_joins_and_syncs_get_the_same_response(lab: GroupLab) -> None:
+async def test_repeated_joins_and_syncs_get_the_same_response(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     lab.stable(first)
     second.join()
@@ -113,7 +113,7 @@ async def test_repeated_joins_and_syncs_get_the_same_response(lab: GroupLab) -> 
         ([("rr", "range"), ("range", "rr")], "rr"),
     ],
 )
-async def test_members_vote_for_the_protocol(lab: GroupLab, members: list[tuple[str, ...]], chosen: str) -> None:
+async def test_members_vote_for_the_protocol(lab: GroupHarness, members: list[tuple[str, ...]], chosen: str) -> None:
     joining = [lab.member(protocols={name: name.encode() for name in names}).join() for names in members]
     lab.advance(0)
     assert {m.joined().protocol_name for m in joining} == {chosen}
@@ -136,14 +136,14 @@ async def test_members_vote_for_the_protocol(lab: GroupLab, members: list[tuple[
         ({"instance": "i"}, None),
     ],
 )
-async def test_which_members_can_join(lab: GroupLab, fields: dict[str, object], code: int | None) -> None:
+async def test_which_members_can_join(lab: GroupHarness, fields: dict[str, object], code: int | None) -> None:
     lab.stable(lab.member(protocols={"range": b"", "sticky": b""}))
     member = lab.member(**{"protocols": {"sticky": b""}, **fields})
     member.ask_join()
     assert code is None if member.waits else result(member.joining).error_code == code
 
 
-async def test_member_ids_begin_with_the_client_or_instance_id(lab: GroupLab) -> None:
+async def test_member_ids_begin_with_the_client_or_instance_id(lab: GroupHarness) -> None:
     ids = [
         lab.member(client_id="app").ask_join().member_id,
         lab.member(client_id=None).ask_join().member_id,
@@ -155,7 +155,7 @@ async def test_member_ids_begin_with_the_client_or_instance_id(lab: GroupLab) ->
     assert static.id.startswith("box-1-") and len(static.id) == len("box-1-") + 36
 
 
-async def test_a_generation_without_members_is_stored(lab: GroupLab) -> None:
+async def test_a_generation_without_members_is_stored(lab: GroupHarness) -> None:
     member = lab.member()
     lab.stable(member)
     member.leave()
@@ -165,7 +165,7 @@ async def test_a_generation_without_members_is_stored(lab: GroupLab) -> None:
     assert lab.shard.groups["g"].generation_id == 3
 
 
-async def test_a_group_that_is_too_large_when_loaded_rebalances(lab: GroupLab) -> None:
+async def test_a_group_that_is_too_large_when_loaded_rebalances(lab: GroupHarness) -> None:
     members = [lab.member() for _ in range(3)]
     lab.stable(*members)
     lab.settings = lab.settings._replace(max_size=2)
@@ -176,7 +176,7 @@ async def test_a_group_that_is_too_large_when_loaded_rebalances(lab: GroupLab) -
     assert result(members[2].joining).error_code == errors.GROUP_MAX_SIZE_REACHED
 
 
-async def test_a_member_that_leaves_fails_its_pending_join(lab: GroupLab) -> None:
+async def test_a_member_that_leaves_fails_its_pending_join(lab: GroupHarness) -> None:
     first, second = lab.member(), lab.member()
     first.join()
     second.join()
@@ -188,8 +188,8 @@ async def test_a_member_that_leaves_fails_its_pending_join(lab: GroupLab) -> Non
     assert follower.synced().error_code == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_a_member_with_a_pending_join_can_retry_in_a_full_group(lab: GroupLab) -> None:
-    full = GroupLab(lab.settings._replace(max_size=1))
+async def test_a_member_with_a_pending_join_can_retry_in_a_full_group(lab: GroupHarness) -> None:
+    full = GroupHarness(lab.settings._replace(max_size=1))
     member = full.member().join()
     member.ask_join()
     assert member.waits

@@ -10,7 +10,7 @@ from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.coordinators.groups.group_settings import (
     ConsumerSettings,
     GroupSettings,
-    ShareSettings,
+    ShareGroupSettings,
     StreamsSettings,
     group_settings,
 )
@@ -18,16 +18,16 @@ from klamm.kproto import errors
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition, GroupLab, result
+from tests.coordinators.group_harness import FakePartition, GroupHarness, result
 from tests.server.handlers.group_requests import commit, forget, heartbeat, join, leave, sync
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab()
+async def lab() -> GroupHarness:
+    return GroupHarness()
 
 
-def codes(lab: GroupLab, group: str) -> dict[str, int]:
+def codes(lab: GroupHarness, group: str) -> dict[str, int]:
     """The error code of each API for `group`."""
     coordinator: Any = lab.coordinator
     context = lab.context(11, 9)
@@ -44,19 +44,19 @@ def codes(lab: GroupLab, group: str) -> dict[str, int]:
     }
 
 
-async def test_a_partition_that_is_not_led(lab: GroupLab) -> None:
+async def test_a_partition_that_is_not_led(lab: GroupHarness) -> None:
     lab.coordinator.on_resigned(0)
     assert set(codes(lab, "g").values()) == {errors.NOT_COORDINATOR}
     assert result(lab.coordinator.list_groups((), ())).groups == []
 
 
-async def test_a_broker_that_stops(lab: GroupLab) -> None:
+async def test_a_broker_that_stops(lab: GroupHarness) -> None:
     lab.coordinator.close()
     assert set(codes(lab, "g").values()) == {errors.COORDINATOR_NOT_AVAILABLE}
     assert result(lab.coordinator.list_groups((), ())).error_code == errors.COORDINATOR_NOT_AVAILABLE
 
 
-async def test_the_empty_group_id_is_for_offsets_only(lab: GroupLab) -> None:
+async def test_the_empty_group_id_is_for_offsets_only(lab: GroupHarness) -> None:
     refused = {api for api, code in codes(lab, "").items() if code == errors.INVALID_GROUP_ID}
     assert refused == {"join", "sync", "heartbeat", "leave", "forget"}
 
@@ -66,7 +66,7 @@ async def test_groups_are_spread_over_partitions() -> None:
     partitions = [FakePartition() for _ in range(3)]
     for index, partition in enumerate(partitions):
         coordinator.on_leadership(index, partition)
-    context = GroupLab().context(8, 9)
+    context = GroupHarness().context(8, 9)
     for group in ("g1", "tx-1", "g3"):
         coordinator.commit_offsets(context, commit(group))
     assert [[r.key.group for r in p.records()] for p in partitions] == [["tx-1"], ["g3"], ["g1"]]  # type: ignore[attr-defined]
@@ -87,7 +87,7 @@ async def test_deletions_wait_for_the_slowest_partition() -> None:
     for index, partition in enumerate(partitions):
         partition.commits = False
         coordinator.on_leadership(index, partition)
-    context = GroupLab().context(8, 9)
+    context = GroupHarness().context(8, 9)
     for group in ("g1", "tx-1", "g3"):
         coordinator.commit_offsets(context, commit(group))
     assert result(coordinator.list_groups((), ())).groups == [], "nothing is committed yet"
@@ -147,7 +147,7 @@ async def test_settings_are_read_by_kafkas_names() -> None:
             }[name]
 
     consumer = ConsumerSettings(False, 10, ("range", "uniform"), True, False, 11, 0)
-    share, streams = ShareSettings(12, 13), StreamsSettings(False, 14, True)
+    share, streams = ShareGroupSettings(12, 13), StreamsSettings(False, 14, True)
     assert group_settings(Config()) == GroupSettings(
         1, 2, 3, 4, 300000, 5, 360000, 7, 0, 8, 9, consumer, share, streams
     )

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from klamm.coordinators.groups.group_events import HOLDERS_MAX, KEPT, GroupEvents, Holder
 from tests.clock import FakeClock
-from tests.coordinators.consumer.consumer_lab import ConsumerLab
-from tests.coordinators.group_lab import GroupLab
+from tests.coordinators.consumer.consumer_harness import ConsumerHarness
+from tests.coordinators.group_harness import GroupHarness
 
 
 async def test_a_rebalance_has_its_cause_and_who_had_the_partitions() -> None:
-    lab = GroupLab()
+    lab = GroupHarness()
     first, second = lab.member(version=3), lab.member(version=3)
     lab.stable(first, second)
     before = lab.coordinator.events.last
@@ -37,7 +37,7 @@ def test_large_groups_are_not_listed() -> None:
 
 
 async def test_a_large_consumer_group_names_its_few_members_with_partitions() -> None:
-    lab = ConsumerLab(t=3)
+    lab = ConsumerHarness(t=3)
     consumers = [lab.consumer(f"m{number}").join() for number in range(HOLDERS_MAX + 5)]
     for _ in range(2):
         lab.settle(*consumers)

@@ -9,9 +9,9 @@ from klamm.kproto.formats import group_records, share_group_records, streams_gro
 CLASSIC_GROUP = """
 import sys
 from klamm.runtime.steps import do_at_once
-from tests.coordinators.group_lab import GroupLab
+from tests.coordinators.group_harness import GroupHarness
 
-lab = GroupLab()
+lab = GroupHarness()
 lab.stable(lab.member())
 do_at_once(lab.coordinator.delete_share_states(["g"]))
 lab.restart()

@@ -10,7 +10,7 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from tests.coordinators.group_lab import SETTINGS, GroupLab, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 DAY_MS = 86_400_000
 
@@ -63,17 +63,17 @@ class OtherGroup(Group):
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    lab = GroupLab(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS))
+async def lab() -> GroupHarness:
+    lab = GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS))
     lab.shard.groups["o"] = OtherGroup("o")
     return lab
 
 
-def commit(lab: GroupLab, topic: str, member_id: str = "m") -> int:
+def commit(lab: GroupHarness, topic: str, member_id: str = "m") -> int:
     return lab.commit("o", 5, topic, member_id=member_id, generation_id_or_member_epoch=7)
 
 
-async def test_the_group_decides_on_commits_and_fetches(lab: GroupLab) -> None:
+async def test_the_group_decides_on_commits_and_fetches(lab: GroupHarness) -> None:
     from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 
     group = lab.shard.groups["o"]
@@ -87,7 +87,7 @@ async def test_the_group_decides_on_commits_and_fetches(lab: GroupLab) -> None:
         assert codes == [0, errors.UNKNOWN_MEMBER_ID]
 
 
-async def test_it_is_listed_with_its_type(lab: GroupLab) -> None:
+async def test_it_is_listed_with_its_type(lab: GroupHarness) -> None:
     lab.commit("g", 1)
     for types, expected in (((), ["g", "o"]), (("Other",), ["o"]), (("classic",), ["g"])):
         groups = result(lab.coordinator.list_groups((), types)).groups
@@ -101,7 +101,7 @@ async def test_it_is_listed_with_its_type(lab: GroupLab) -> None:
     )
 
 
-async def test_it_is_deleted_with_its_own_tombstones_once_it_is_empty(lab: GroupLab) -> None:
+async def test_it_is_deleted_with_its_own_tombstones_once_it_is_empty(lab: GroupHarness) -> None:
     commit(lab, "read")
     assert result(lab.coordinator.delete_groups(["o"]))[0].error_code == errors.NON_EMPTY_GROUP
     lab.shard.groups["o"].unloaded(0)
@@ -112,14 +112,14 @@ async def test_it_is_deleted_with_its_own_tombstones_once_it_is_empty(lab: Group
     ]
 
 
-async def test_offsets_expire_unless_it_reads_the_topic(lab: GroupLab) -> None:
+async def test_offsets_expire_unless_it_reads_the_topic(lab: GroupHarness) -> None:
     for topic in ("read", "unread"):
         commit(lab, topic)
     lab.advance(DAY_MS)
     assert lab.offsets("o") == {("read", 0): 5}
 
 
-async def test_classic_members_cannot_join_it(lab: GroupLab) -> None:
+async def test_classic_members_cannot_join_it(lab: GroupHarness) -> None:
     member = lab.member(group="o")
     assert result(member.ask_join()).error_code == errors.UNKNOWN_MEMBER_ID
     assert member.heartbeat() == errors.UNKNOWN_MEMBER_ID

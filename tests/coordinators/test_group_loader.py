@@ -12,17 +12,17 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitValue
 from klamm.kproto.records import Record, build_batch
-from tests.coordinators.group_lab import SETTINGS, GroupLab, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 
-def filled(groups: int = 3) -> GroupLab:
-    lab = GroupLab(SETTINGS._replace(load_buffer_size_bytes=1000))
+def filled(groups: int = 3) -> GroupHarness:
+    lab = GroupHarness(SETTINGS._replace(load_buffer_size_bytes=1000))
     for i in range(groups):
         assert lab.commit(f"g{i}", i) == 0
     return lab
 
 
-def fill_more(lab: GroupLab, records: int) -> None:
+def fill_more(lab: GroupHarness, records: int) -> None:
     """One batch of many offsets."""
     value = OffsetCommitValue(offset=7, metadata="", commit_timestamp=lab.clock.time_ms())
     rows = [offset_record("many", "t", index, value) for index in range(records)]
@@ -109,7 +109,7 @@ async def test_records_of_other_types_are_skipped(key: bytes, value: bytes | Non
 
 
 async def test_a_log_with_deleted_records_and_legacy_offsets() -> None:
-    lab = GroupLab()
+    lab = GroupHarness()
     lab.commit("gone", 1)
     record = CoordinatorRecord(
         LegacyOffsetCommitKey(group="old", topic="t", partition=2),
@@ -125,7 +125,7 @@ async def test_transaction_markers_end_pending_offsets() -> None:
     from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
     from klamm.kproto.records import control_key
 
-    lab = GroupLab()
+    lab = GroupHarness()
     for producer, marker in ((1, 1), (2, 0)):
         record = CoordinatorRecord(
             OffsetCommitKey(group="g", topic="t", partition=producer),

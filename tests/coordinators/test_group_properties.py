@@ -21,7 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from tests.coordinators.group_lab import SETTINGS, GroupLab, Member, subscription
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, Member, subscription
 
 GROUPS = ("g", "h")
 SEATS = 4
@@ -52,7 +52,7 @@ class World:
     """Four clients in two groups. One that gets UNKNOWN_MEMBER_ID joins as a new member."""
 
     def __init__(self) -> None:
-        self.lab = GroupLab(
+        self.lab = GroupHarness(
             SETTINGS._replace(max_size=3, offsets_retention_ms=3 * HOUR_MS, offsets_retention_check_interval_ms=HOUR_MS)
         )
         self.seats = [self._member(i) for i in range(SEATS)]
@@ -161,7 +161,7 @@ class World:
         self.has_refused = False
 
 
-def replayed(lab: GroupLab) -> GroupShard:
+def replayed(lab: GroupHarness) -> GroupShard:
     shard = GroupShard(lab.settings, Runtime(lab.clock), lab.entropy)
     for _ in load(shard, lab.partition, ShardSettings("", GROUP_RECORD_TYPES)):
         pass
@@ -172,7 +172,7 @@ def persisted(group: ClassicGroup) -> CoordinatorRecord:
     return group_record(group, {m.member_id: m.assignment for m in group.members.values()})
 
 
-def check_same(lab: GroupLab, groups_too: bool) -> None:
+def check_same(lab: GroupHarness, groups_too: bool) -> None:
     live, again = lab.shard, replayed(lab)
     assert again.offset_table.contents() == live.offset_table.contents()
     assert set(again.groups) == set(live.groups)
@@ -249,8 +249,8 @@ def test_records_survive_the_log(rows: list[tuple[str, str, int, int | None, str
         )
     lab_rows.append(CoordinatorRecord(GroupMetadataKey(group="a"), None))
 
-    async def write() -> GroupLab:
-        return GroupLab()
+    async def write() -> GroupHarness:
+        return GroupHarness()
 
     lab = asyncio.run(write())
     assert CoordinatorLog(lab.partition, lab.clock).append(lab_rows) == len(lab_rows)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
-from tests.coordinators.group_lab import GroupLab, Member
+from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
+from tests.coordinators.group_harness import GroupHarness, Member
 from tests.counting import bytecodes
 
 
-def rejoining(size: int) -> tuple[GroupLab, list[Member]]:
+def rejoining(size: int) -> tuple[GroupHarness, list[Member]]:
     """A stable group in which all members but the last have joined the next generation."""
-    lab = GroupLab()
+    lab = GroupHarness()
     members = [lab.member(version=3) for _ in range(size)]
     lab.stable(*members)
     for member in members[:-1]:
@@ -30,7 +30,7 @@ async def test_a_join_does_not_iterate_over_all_members() -> None:
 
 async def test_nor_do_the_other_requests_of_classic_members() -> None:
     def costs(size: int) -> list[int]:
-        lab = GroupLab()
+        lab = GroupHarness()
         members = [lab.member() for _ in range(size)]
         lab.stable(*members)
         members[1].commit(0)
@@ -44,9 +44,9 @@ async def test_nor_do_the_other_requests_of_classic_members() -> None:
         assert large < small + 180
 
 
-def joined(members: int, partitions: int, assignor: str = "uniform") -> tuple[ConsumerLab, list[Consumer]]:
+def joined(members: int, partitions: int, assignor: str = "uniform") -> tuple[ConsumerHarness, list[Consumer]]:
     """A consumer group with the intervals of `klamm.lenient`, whose members have joined at 10,000 a second."""
-    lab = ConsumerLab(t=partitions, other=1)
+    lab = ConsumerHarness(t=partitions, other=1)
     lab.values["consumer.max.assignment.interval.ms"] = 1000
     consumers = []
     for number in range(members):

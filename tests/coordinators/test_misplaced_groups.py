@@ -9,14 +9,14 @@ from klamm.kproto import errors
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import SETTINGS, FakePartition, GroupLab
+from tests.coordinators.group_harness import SETTINGS, FakePartition, GroupHarness
 
 NAME = "shared"  # partition 0 of 3; it was 2
 
 
-async def old_log() -> tuple[GroupLab, FakePartition]:
+async def old_log() -> tuple[GroupHarness, FakePartition]:
     """The log of partition 2, with offsets and a member."""
-    lab = GroupLab()
+    lab = GroupHarness()
     member = lab.member(group=NAME)
     lab.stable(member)
     assert member.commit(7) == 0

@@ -10,15 +10,15 @@ from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Producer
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
-from tests.coordinators.group_lab import SETTINGS, GroupLab, subscription
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, subscription
 
 HOUR_MS = 3600000
 DAY_MS = 24 * HOUR_MS
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=HOUR_MS))
+async def lab() -> GroupHarness:
+    return GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=HOUR_MS))
 
 
 def value(offset: int, **fields: Any) -> OffsetCommitValue:
@@ -40,11 +40,11 @@ def key(partition: int = 0, group: str = "g", topic: str = "t") -> OffsetCommitK
         (None, 0),
     ],
 )
-async def test_metadata_is_limited_by_its_length_in_java(lab: GroupLab, metadata: str | None, code: int) -> None:
+async def test_metadata_is_limited_by_its_length_in_java(lab: GroupHarness, metadata: str | None, code: int) -> None:
     assert lab.commit("g", 1, metadata=metadata) == code
 
 
-async def test_offsets_of_a_group_without_members_age_from_their_commit(lab: GroupLab) -> None:
+async def test_offsets_of_a_group_without_members_age_from_their_commit(lab: GroupHarness) -> None:
     lab.commit("g", 1, partition=0)
     lab.advance(12 * HOUR_MS)
     lab.commit("g", 2, partition=1)
@@ -57,7 +57,7 @@ async def test_offsets_of_a_group_without_members_age_from_their_commit(lab: Gro
     assert lab.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_offsets_of_a_living_group_stay_as_long_as_it_reads_them(lab: GroupLab) -> None:
+async def test_offsets_of_a_living_group_stay_as_long_as_it_reads_them(lab: GroupHarness) -> None:
     member = lab.member(session_timeout_ms=1800000)
     lab.stable(member)
     member.commit(1, "t")
@@ -68,7 +68,7 @@ async def test_offsets_of_a_living_group_stay_as_long_as_it_reads_them(lab: Grou
     assert lab.offsets("g") == {("t", 0): 1}
 
 
-async def test_offsets_of_a_group_that_became_empty_age_from_then(lab: GroupLab) -> None:
+async def test_offsets_of_a_group_that_became_empty_age_from_then(lab: GroupHarness) -> None:
     member = lab.member(session_timeout_ms=1800000)
     lab.stable(member)
     member.commit(1)
@@ -85,7 +85,7 @@ async def test_offsets_of_a_group_that_became_empty_age_from_then(lab: GroupLab)
     assert lab.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_offsets_of_another_protocol_type_stay_while_it_has_members(lab: GroupLab) -> None:
+async def test_offsets_of_another_protocol_type_stay_while_it_has_members(lab: GroupHarness) -> None:
     member = lab.member(session_timeout_ms=1800000, protocol_type="connect", protocols={"default": b""})
     lab.stable(member)
     member.commit(1)
@@ -95,7 +95,7 @@ async def test_offsets_of_another_protocol_type_stay_while_it_has_members(lab: G
     assert lab.offsets("g") == {("t", 0): 1}
 
 
-async def test_the_retention_of_a_commit_has_priority(lab: GroupLab) -> None:
+async def test_the_retention_of_a_commit_has_priority(lab: GroupHarness) -> None:
     lab.commit("short", 1, version=4, retention_time_ms=90 * 60000)
     lab.commit("long", 1, version=4, retention_time_ms=3 * DAY_MS)
     lab.advance(2 * HOUR_MS)
@@ -106,7 +106,7 @@ async def test_the_retention_of_a_commit_has_priority(lab: GroupLab) -> None:
     assert [r.version for r in expiring] == [1, 1]
 
 
-async def test_expiry_that_the_log_refuses_is_tried_again(lab: GroupLab) -> None:
+async def test_expiry_that_the_log_refuses_is_tried_again(lab: GroupHarness) -> None:
     lab.commit("g", 1)
     lab.partition.refuse = errors.NOT_LEADER_OR_FOLLOWER
     lab.advance(DAY_MS)
@@ -116,7 +116,7 @@ async def test_expiry_that_the_log_refuses_is_tried_again(lab: GroupLab) -> None
     assert lab.offsets("g") == {}
 
 
-async def test_offsets_of_deleted_topics_are_deleted(lab: GroupLab) -> None:
+async def test_offsets_of_deleted_topics_are_deleted(lab: GroupHarness) -> None:
     lab.commit("g", 1, "t")
     lab.commit("g", 2, "u")
     lab.commit("h", 3, "t", 4)
@@ -125,7 +125,7 @@ async def test_offsets_of_deleted_topics_are_deleted(lab: GroupLab) -> None:
     assert (lab.offsets("g"), lab.offsets("h")) == ({("u", 0): 2}, {})
 
 
-async def test_an_offset_of_a_deleted_topic_with_the_same_name_is_not_returned(lab: GroupLab) -> None:
+async def test_an_offset_of_a_deleted_topic_with_the_same_name_is_not_returned(lab: GroupHarness) -> None:
     from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 
     Group = OffsetFetchRequest.OffsetFetchRequestGroup
@@ -138,7 +138,7 @@ async def test_an_offset_of_a_deleted_topic_with_the_same_name_is_not_returned(l
     assert found == [5, -1, 5]
 
 
-async def test_pending_offsets_of_a_transaction(lab: GroupLab) -> None:
+async def test_pending_offsets_of_a_transaction(lab: GroupHarness) -> None:
     """As in the log of a broker that serves transactions."""
     lab.commit("g", 1)
     table = lab.shard.offset_table
@@ -172,7 +172,7 @@ def test_a_tombstone_deletes_pending_offsets() -> None:
     assert table.groups() == set()
 
 
-async def test_transactions_are_replayed_from_the_log(lab: GroupLab) -> None:
+async def test_transactions_are_replayed_from_the_log(lab: GroupHarness) -> None:
     shard = lab.shard
     shard.apply(CoordinatorRecord(key(), value(3), 4, Producer(5, 0)))
     assert "g" in shard.groups and lab.offsets("g") == {}
@@ -180,7 +180,7 @@ async def test_transactions_are_replayed_from_the_log(lab: GroupLab) -> None:
     assert lab.offsets("g") == {("t", 0): 3}
 
 
-async def test_a_group_with_pending_offsets_is_kept_and_deleted_with_them(lab: GroupLab) -> None:
+async def test_a_group_with_pending_offsets_is_kept_and_deleted_with_them(lab: GroupHarness) -> None:
     shard = lab.shard
     shard.apply(CoordinatorRecord(key(), value(3), 4, Producer(5, 0)))
     lab.advance(3 * DAY_MS)
@@ -189,7 +189,7 @@ async def test_a_group_with_pending_offsets_is_kept_and_deleted_with_them(lab: G
     assert not shard.offset_table.has_pending("g")
 
 
-async def test_a_subscription_that_cannot_be_read_protects_all_topics(lab: GroupLab) -> None:
+async def test_a_subscription_that_cannot_be_read_protects_all_topics(lab: GroupHarness) -> None:
     from tests.server.handlers.group_requests import forget
 
     member = lab.member(protocols={"range": subscription("t")[:5]})

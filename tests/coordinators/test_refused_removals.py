@@ -7,15 +7,16 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from tests.coordinators.consumer.consumer_lab import ConsumerLab
+from tests.coordinators.consumer.consumer_harness import ConsumerHarness
 from tests.coordinators.consumer.test_migration import ClassicClient, classic_group, types
-from tests.coordinators.group_lab import result
-from tests.coordinators.share.share_group_lab import ShareGroupLab
-from tests.coordinators.streams.streams_lab import StreamsLab
+from tests.coordinators.group_harness import result
+from tests.coordinators.share.share_group_harness import ShareGroupHarness
+from tests.coordinators.streams.streams_harness import StreamsHarness
 
 
 @pytest.mark.parametrize(
-    ("new_lab", "new_member"), [(ConsumerLab, "consumer"), (ShareGroupLab, "sharer"), (StreamsLab, "thread")]
+    ("new_lab", "new_member"),
+    [(ConsumerHarness, "consumer"), (ShareGroupHarness, "sharer"), (StreamsHarness, "thread")],
 )
 async def test_a_member_that_could_not_leave_expires(new_lab: Any, new_member: str) -> None:
     lab = new_lab(t=2)
@@ -30,7 +31,7 @@ async def test_a_member_that_could_not_leave_expires(new_lab: Any, new_member: s
 
 async def test_a_downgrade_that_is_refused_keeps_the_sessions() -> None:
     """The member with the consumer protocol is gone, and so are the classic ones, soon after."""
-    lab = ConsumerLab(t=6)
+    lab = ConsumerHarness(t=6)
     old, older = ClassicClient(lab), ClassicClient(lab)
     classic_group(lab, old, older)
     lab.consumer("new").join()
@@ -46,7 +47,7 @@ async def test_a_downgrade_that_is_refused_keeps_the_sessions() -> None:
 
 
 async def test_an_upgrade_that_is_refused_keeps_the_classic_group() -> None:
-    lab = ConsumerLab(t=6)
+    lab = ConsumerHarness(t=6)
     old, older = ClassicClient(lab), ClassicClient(lab)
     classic_group(lab, old, older)
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS

@@ -26,7 +26,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition, deletion
+from tests.coordinators.group_harness import FakePartition, deletion
 
 
 class CounterKey(Message, key=7, versions="0"):
@@ -108,7 +108,7 @@ class UnreadablePartition(FakePartition):
         return super().read(offset, max_bytes)
 
 
-class Lab:
+class RuntimeHarness:
     """A runtime that leads one partition of `__counters`."""
 
     def __init__(self, partition: UnreadablePartition | None = None) -> None:
@@ -133,15 +133,15 @@ class Lab:
 
 
 def test_state_comes_back_from_the_log() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     assert [lab.add(), lab.add(), lab.add("b")] == [1, 2, 1]
-    again = Lab(lab.partition)
+    again = RuntimeHarness(lab.partition)
     assert again.shard.counts == {"a": 2, "b": 1}
     assert again.shard.offsets == lab.shard.offsets == (2, 3)
 
 
 def test_responses_wait_for_the_commit() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     lab.partition.commits = False
     replies = [lab.add(), lab.add()]
     lab.runtime.run("key", lambda shard: shard.add("b"))
@@ -152,7 +152,7 @@ def test_responses_wait_for_the_commit() -> None:
 
 
 def test_a_response_times_out_with_the_code_for_clients() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     lab.partition.commits = False
     reply = lab.add()
     lab.clock.advance(SETTINGS.commit_timeout_ms)
@@ -160,7 +160,7 @@ def test_a_response_times_out_with_the_code_for_clients() -> None:
 
 
 def test_the_life_of_a_shard() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     shard = lab.shard
     lab.clock.advance(10)
     assert shard.counts == {"ticks": 1}
@@ -177,10 +177,10 @@ def test_the_life_of_a_shard() -> None:
 
 def test_a_shard_gets_every_metadata_change_once_in_order() -> None:
     """Also those that arrive while it loads."""
-    lab = Lab()
+    lab = RuntimeHarness()
     rows = [Record(i, 0, r.encode_key(), r.encode_value()) for i, r in enumerate([counter("t", 1)] * 4000)]
     lab.partition.append(build_batch(rows))
-    again = Lab(lab.partition)
+    again = RuntimeHarness(lab.partition)
     assert again.runtime.is_loading
     delta, again.image = deletion({b"\x01" * 16: "t"})
     again.runtime.on_image(delta, again.image)
@@ -193,7 +193,7 @@ def test_a_shard_gets_every_metadata_change_once_in_order() -> None:
 
 
 def test_a_shard_is_cleaned_up_regularly() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     for _ in range(2):
         lab.execute(lambda shard: shard.write(counter("old", 0), counter("new", 1)))
         lab.clock.advance(SETTINGS.cleanup_interval_ms)
@@ -201,23 +201,23 @@ def test_a_shard_is_cleaned_up_regularly() -> None:
 
 
 def test_transactional_records_wait_for_their_marker() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     for producer, is_commit in ((Producer(5, 1), True), (Producer(6, 0), False)):
         lab.execute(lambda shard, p=producer: shard.write(counter(f"of {p.id}", 3, p)))  # type: ignore[misc]
         assert lab.shard.counts.keys() <= {"of 5"}
         marker = EndTransaction(producer, is_commit, coordinator_epoch=4)
         lab.execute(lambda shard, m=marker: shard.write(m))  # type: ignore[misc]
-    assert lab.shard.counts == Lab(lab.partition).shard.counts == {"of 5": 3}
+    assert lab.shard.counts == RuntimeHarness(lab.partition).shard.counts == {"of 5": 3}
 
 
 def test_what_need_not_be_atomic_is_split_into_batches_that_fit() -> None:
-    lab = Lab()
+    lab = RuntimeHarness()
     lab.partition.batch_bytes_max = 500
     records = [counter(f"counter {i}", i) for i in range(100)]
     assert lab.execute(lambda shard: shard.write(*records)) == -errors.UNKNOWN_SERVER_ERROR
     assert lab.shard.counts == {} and lab.partition.batches == 0
     assert lab.execute(lambda shard: shard.write(*records, is_atomic=False)) == 100
-    assert lab.shard.counts == Lab(lab.partition).shard.counts == {f"counter {i}": i for i in range(100)}
+    assert lab.shard.counts == RuntimeHarness(lab.partition).shard.counts == {f"counter {i}": i for i in range(100)}
     assert lab.partition.batches > 1
 
 
@@ -225,9 +225,9 @@ def test_what_need_not_be_atomic_is_split_into_batches_that_fit() -> None:
 def test_a_passing_error_heals_by_itself(error: Exception, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
     partition = UnreadablePartition()
-    Lab(partition).add()
+    RuntimeHarness(partition).add()
     partition.error, partition.reads = error, 0
-    lab = Lab(partition)
+    lab = RuntimeHarness(partition)
     assert lab.add() == -errors.NOT_COORDINATOR
     assert not lab.runtime.is_loading and lab.runtime.shards == []
     assert f"cannot load __counters-0, its clients have no coordinator; retrying in 1 s: {error}" in caplog.text
@@ -244,7 +244,7 @@ def test_a_passing_error_heals_by_itself(error: Exception, caplog: pytest.LogCap
 def test_the_pause_between_attempts_grows_to_a_limit() -> None:
     partition = UnreadablePartition()
     partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
-    lab = Lab(partition)
+    lab = RuntimeHarness(partition)
     lab.clock.advance(20 * RETRY_MS_MAX)
     reads = partition.reads
     lab.clock.advance(1100 * RETRY_MS_MAX)
@@ -255,11 +255,11 @@ def test_the_pause_between_attempts_grows_to_a_limit() -> None:
 
 def test_clients_do_not_wait_for_a_further_attempt() -> None:
     """A log that stays damaged would make them wait again and again."""
-    lab = Lab()
+    lab = RuntimeHarness()
     rows = [Record(i, 0, r.encode_key(), r.encode_value()) for i, r in enumerate([counter("a", 1)] * 4000)]
     lab.partition.append(build_batch(rows))
     lab.partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
-    again = Lab(lab.partition)
+    again = RuntimeHarness(lab.partition)
     lab.partition.error = None
     later: list[int | Reply[int]] = []
     again.clock.call_later(RETRY_MS, lambda: later.append(again.add()))

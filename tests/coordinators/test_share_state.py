@@ -13,8 +13,8 @@ import pytest
 
 from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
 from klamm.kproto import errors
-from tests.coordinators.group_lab import result
-from tests.coordinators.share_lab import KEY, OTHER, ShareLab
+from tests.coordinators.group_harness import result
+from tests.coordinators.share_harness import KEY, OTHER, ShareStateHarness
 
 AVAILABLE, ACKNOWLEDGED, ARCHIVED = 0, 2, 4
 
@@ -51,7 +51,7 @@ def test_merged_batches(seed: int) -> None:
 
 
 def test_another_coordinator_continues() -> None:
-    lab = ShareLab()
+    lab = ShareStateHarness()
     assert lab.initialize(state_epoch=0, start_offset=5) == errors.NONE
     lab.initialize(key=OTHER)
     lab.write((5, 9, AVAILABLE, 1), (10, 12, ACKNOWLEDGED, 2))
@@ -68,7 +68,7 @@ def test_another_coordinator_continues() -> None:
 @pytest.mark.settings("share.coordinator.snapshot.update.records.per.snapshot")
 @pytest.mark.parametrize("updates", [0, 3])
 def test_snapshots_after_enough_updates(updates: int) -> None:
-    lab = ShareLab(share_coordinator_snapshot_update_records_per_snapshot=updates)
+    lab = ShareStateHarness(share_coordinator_snapshot_update_records_per_snapshot=updates)
     lab.initialize()
     for offset in range(7):
         lab.write((offset, offset, ACKNOWLEDGED, 1))
@@ -81,7 +81,7 @@ def test_snapshots_after_enough_updates(updates: int) -> None:
 @pytest.mark.settings("share.coordinator.state.topic.prune.interval.ms")
 def test_obsolete_records_are_deleted() -> None:
     """Also if a partition without changes has its only snapshot at the begin of the log."""
-    lab = ShareLab(
+    lab = ShareStateHarness(
         share_coordinator_snapshot_update_records_per_snapshot=1,
         share_coordinator_state_topic_prune_interval_ms=1000,
         share_coordinator_cold_partition_snapshot_interval_ms=5500,
@@ -103,7 +103,7 @@ def test_obsolete_records_are_deleted() -> None:
 
 
 def test_snapshots_are_replicated_before_older_ones_are_deleted() -> None:
-    lab = ShareLab(
+    lab = ShareStateHarness(
         share_coordinator_snapshot_update_records_per_snapshot=0, share_coordinator_state_topic_prune_interval_ms=1000
     )
     lab.initialize()
@@ -116,7 +116,7 @@ def test_snapshots_are_replicated_before_older_ones_are_deleted() -> None:
 
 
 def test_deleted_share_partitions_leave_nothing() -> None:
-    lab = ShareLab(share_coordinator_state_topic_prune_interval_ms=1000)
+    lab = ShareStateHarness(share_coordinator_state_topic_prune_interval_ms=1000)
     lab.initialize()
     assert result(lab.coordinator.delete(KEY)) is None
     assert result(lab.coordinator.delete(KEY)) is None
@@ -127,7 +127,7 @@ def test_deleted_share_partitions_leave_nothing() -> None:
 
 
 def test_the_state_of_deleted_topics() -> None:
-    lab = ShareLab()
+    lab = ShareStateHarness()
     lab.initialize()
     lab.initialize(key=OTHER)
     lab.delete_topic()
@@ -137,7 +137,9 @@ def test_the_state_of_deleted_topics() -> None:
 @pytest.mark.settings("share.coordinator.load.buffer.size", "share.coordinator.state.topic.compression.codec")
 @pytest.mark.parametrize("codec", [0, 1])
 def test_how_the_log_is_read_and_written(codec: int) -> None:
-    lab = ShareLab(share_coordinator_state_topic_compression_codec=codec, share_coordinator_load_buffer_size=300)
+    lab = ShareStateHarness(
+        share_coordinator_state_topic_compression_codec=codec, share_coordinator_load_buffer_size=300
+    )
     lab.initialize()
     for offset in range(0, 40, 2):
         lab.write((offset, offset, ACKNOWLEDGED, 1))
@@ -158,7 +160,7 @@ def test_how_the_log_is_read_and_written(codec: int) -> None:
 
 @pytest.mark.settings("share.coordinator.write.timeout.ms")
 def test_writes_that_are_not_replicated_in_time() -> None:
-    lab = ShareLab(share_coordinator_write_timeout_ms=700)
+    lab = ShareStateHarness(share_coordinator_write_timeout_ms=700)
     lab.initialize()
     lab.partition.commits = False
     pending = lab.ask_write((0, 0, ACKNOWLEDGED, 1))
@@ -170,7 +172,7 @@ def test_writes_that_are_not_replicated_in_time() -> None:
 
 def test_batches_that_end_before_they_begin() -> None:
     """Kafka fails with a null pointer here."""
-    lab = ShareLab()
+    lab = ShareStateHarness()
     lab.initialize()
     assert lab.write((9, 5, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
     assert lab.batches() == []

@@ -12,7 +12,7 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.launch.spec import ClusterSpec
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.testing.wire import WireClient
-from tests.coordinators.group_lab import result
+from tests.coordinators.group_harness import result
 from tests.served_node import started_node
 
 

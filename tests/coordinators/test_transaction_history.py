@@ -2,17 +2,23 @@
 
 import pytest
 
-from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Transaction, record_of, transaction_of
+from klamm.coordinators.transactions.transaction import (
+    ProducerEpoch,
+    Transaction,
+    TransactionState,
+    record_of,
+    transaction_of,
+)
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, ShardDependencies, TransactionShard
 from klamm.runtime.runtime import Runtime
 from tests.coordinators.test_transaction_rules import CONCURRENT, FENCED, MAPPING, MAX, NONE, at
-from tests.coordinators.transaction_lab import TransactionLab
+from tests.coordinators.transaction_harness import TransactionHarness
 
 
 @pytest.fixture
 def lab():
-    return TransactionLab()
+    return TransactionHarness()
 
 
 def stored(lab):
@@ -102,7 +108,7 @@ def test_a_fenced_producer_gets_no_new_id_when_epochs_run_out(lab):
 
 
 def test_a_producer_that_old_rules_have_fenced_stays_fenced():
-    lab = TransactionLab(1)
+    lab = TransactionHarness(1)
     first = lab.init()
     lab.add(lab.init(first), client_version=1)
     assert [lab.init_code(), lab.init_code(first)] == [CONCURRENT, FENCED]
@@ -133,10 +139,10 @@ def test_an_older_epoch_of_the_former_id_cannot_continue(lab):
 @pytest.mark.parametrize(
     ("state", "timeout_ms", "age_ms", "is_aborted"),
     [
-        (State.ONGOING, 100, 101, True),
-        (State.ONGOING, 100, 100, False),
-        (State.ONGOING, NO_TIMEOUT_MS, NO_TIMEOUT_MS + 1, False),
-        (State.PREPARE_COMMIT, 100, 101, False),
+        (TransactionState.ONGOING, 100, 101, True),
+        (TransactionState.ONGOING, 100, 100, False),
+        (TransactionState.ONGOING, NO_TIMEOUT_MS, NO_TIMEOUT_MS + 1, False),
+        (TransactionState.PREPARE_COMMIT, 100, 101, False),
     ],
 )
 def test_timeouts_are_checked_again_at_the_abort(lab, state, timeout_ms, age_ms, is_aborted):
@@ -148,13 +154,13 @@ def test_timeouts_are_checked_again_at_the_abort(lab, state, timeout_ms, age_ms,
 
 
 def test_an_ended_transaction_does_not_time_out(lab):
-    ongoing = Transaction(500, 0, 100, State.ONGOING, start_ms=0)
+    ongoing = Transaction(500, 0, 100, TransactionState.ONGOING, start_ms=0)
     shard = shard_with(lab, ongoing)
-    shard.apply(record_of("x", ongoing._replace(state=State.COMPLETE_COMMIT), 2))
+    shard.apply(record_of("x", ongoing._replace(state=TransactionState.COMPLETE_COMMIT), 2))
     assert shard.timed_out() == []
 
 
-@pytest.mark.parametrize("state", list(State)[:6])
+@pytest.mark.parametrize("state", list(TransactionState)[:6])
 def test_only_ids_without_a_transaction_expire(lab, state):
     shard = shard_with(lab, Transaction(500, 0, NO_TIMEOUT_MS, state, update_ms=0))
     assert any(shard.clean_up()) == (state.text in ("Empty", "CompleteCommit", "CompleteAbort"))

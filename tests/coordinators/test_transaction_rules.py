@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from klamm.coordinators.runtime.coordinator_log import CoordinatorLog
-from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Transaction, record_of
+from klamm.coordinators.transactions.transaction import ProducerEpoch, Transaction, TransactionState, record_of
 from klamm.kproto import errors
-from tests.coordinators.transaction_lab import TransactionLab
+from tests.coordinators.transaction_harness import TransactionHarness
 
 NONE, FENCED, ITS = errors.NONE, errors.PRODUCER_FENCED, errors.INVALID_TXN_STATE
 MAPPING, CONCURRENT = errors.INVALID_PRODUCER_ID_MAPPING, errors.CONCURRENT_TRANSACTIONS
@@ -17,13 +17,13 @@ MAX = 32767
 
 
 @pytest.fixture
-def lab() -> TransactionLab:
-    return TransactionLab()
+def lab() -> TransactionHarness:
+    return TransactionHarness()
 
 
-def at(lab: TransactionLab, epoch: int, **fields: Any) -> ProducerEpoch:
+def at(lab: TransactionHarness, epoch: int, **fields: Any) -> ProducerEpoch:
     """A coordinator that has loaded an id with a certain epoch."""
-    state = fields.pop("state", State.EMPTY)
+    state = fields.pop("state", TransactionState.EMPTY)
     transaction = Transaction(
         500, epoch, 60000, state, start_ms=lab.clock.time_ms(), previous_producer_id=500, **fields
     )
@@ -32,14 +32,14 @@ def at(lab: TransactionLab, epoch: int, **fields: Any) -> ProducerEpoch:
     return ProducerEpoch(500, epoch)
 
 
-def test_a_second_producer_fences_the_first(lab: TransactionLab) -> None:
+def test_a_second_producer_fences_the_first(lab: TransactionHarness) -> None:
     first, second = lab.init(), lab.init()
     assert second == ProducerEpoch(first.id, 1)
     assert [lab.add(first), lab.end_code(first), lab.init_code(first)] == [FENCED] * 3
     assert lab.add(second) == NONE
 
 
-def test_a_producer_continues_after_an_error(lab: TransactionLab) -> None:
+def test_a_producer_continues_after_an_error(lab: TransactionHarness) -> None:
     """KIP-360, also if the response was lost."""
     first = lab.init()
     second = lab.init(first)
@@ -51,7 +51,7 @@ def test_a_producer_continues_after_an_error(lab: TransactionLab) -> None:
 
 @pytest.mark.parametrize("version", [0, 1, 2])
 def test_an_open_transaction_is_aborted_first(version: int) -> None:
-    lab = TransactionLab(version)
+    lab = TransactionHarness(version)
     first = lab.init()
     lab.add(first, client_version=version)
     assert lab.init_code() == CONCURRENT
@@ -61,7 +61,7 @@ def test_an_open_transaction_is_aborted_first(version: int) -> None:
     assert lab.init() == ProducerEpoch(first.id, 2)
 
 
-def test_requests_for_unknown_ids(lab: TransactionLab) -> None:
+def test_requests_for_unknown_ids(lab: TransactionHarness) -> None:
     producer = ProducerEpoch(1, 0)
     assert [lab.add(producer), lab.end_code(producer)] == [MAPPING] * 2
     lab.init()
@@ -85,7 +85,7 @@ def test_requests_for_unknown_ids(lab: TransactionLab) -> None:
 def test_end_without_a_transaction(before: str, commit: bool, by_current: int, by_previous: int) -> None:
     """With epochs that increase, a repeated request can be told from the next transaction."""
     for previous, expected in ((False, by_current), (True, by_previous)):
-        lab = TransactionLab()
+        lab = TransactionHarness()
         producer = current = lab.init(lab.init())
         if before != "Empty":
             lab.add(producer)
@@ -110,7 +110,9 @@ def test_end_without_a_transaction(before: str, commit: bool, by_current: int, b
         ("CompleteCommit", True, NONE),
     ],
 )
-def test_end_without_a_transaction_by_old_clients(lab: TransactionLab, before: str, commit: bool, code: int) -> None:
+def test_end_without_a_transaction_by_old_clients(
+    lab: TransactionHarness, before: str, commit: bool, code: int
+) -> None:
     producer = lab.init()
     if before != "Empty":
         lab.add(producer, client_version=0)
@@ -119,7 +121,7 @@ def test_end_without_a_transaction_by_old_clients(lab: TransactionLab, before: s
     assert lab.end_code(producer, commit, client_version=0) == code
 
 
-def test_epochs_run_out(lab: TransactionLab) -> None:
+def test_epochs_run_out(lab: TransactionHarness) -> None:
     last = at(lab, MAX - 1)
     lab.add(last)
     after = lab.end(last)
@@ -131,7 +133,7 @@ def test_epochs_run_out(lab: TransactionLab) -> None:
 
 
 @pytest.mark.parametrize("is_known", [True, False])
-def test_epochs_run_out_with_init_producer_id(lab: TransactionLab, is_known: bool) -> None:
+def test_epochs_run_out_with_init_producer_id(lab: TransactionHarness, is_known: bool) -> None:
     last = at(lab, MAX - 1)
     after = lab.init(last if is_known else None)
     assert after == ProducerEpoch(1000, 0)
@@ -143,7 +145,7 @@ def test_epochs_run_out_with_init_producer_id(lab: TransactionLab, is_known: boo
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_the_last_epoch_can_be_fenced(version: int) -> None:
-    lab = TransactionLab(version)
+    lab = TransactionHarness(version)
     last = at(lab, MAX - 1)
     lab.add(last, client_version=version)
     assert lab.init_code() == CONCURRENT
@@ -157,11 +159,11 @@ def test_the_last_epoch_can_be_fenced(version: int) -> None:
     ("timeout_ms", "code"),
     [(0, errors.INVALID_TRANSACTION_TIMEOUT), (-1, errors.INVALID_TRANSACTION_TIMEOUT), (1, NONE), (900000, NONE)],
 )
-def test_timeouts_of_producers(lab: TransactionLab, timeout_ms: int, code: int) -> None:
+def test_timeouts_of_producers(lab: TransactionHarness, timeout_ms: int, code: int) -> None:
     assert lab.init_code(timeout_ms=timeout_ms) == code
 
 
-def test_verification(lab: TransactionLab) -> None:
+def test_verification(lab: TransactionHarness) -> None:
     producer = lab.init()
     lab.add(producer, ("t", 0))
     verify = lab.coordinator.verify_partitions
@@ -179,7 +181,7 @@ def test_verification(lab: TransactionLab) -> None:
     assert verify("x", after, both) == dict.fromkeys(both, CONCURRENT)
 
 
-def test_no_producer_ids(lab: TransactionLab) -> None:
+def test_no_producer_ids(lab: TransactionHarness) -> None:
     lab.no_ids = True
     assert lab.init_code() == errors.COORDINATOR_LOAD_IN_PROGRESS
     lab.no_ids = False

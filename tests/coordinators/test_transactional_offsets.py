@@ -11,18 +11,18 @@ from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import do_at_once
-from tests.coordinators.group_lab import SETTINGS, GroupLab, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 PRODUCER = Producer(5, 0)
 DAY_MS = 86400000
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS // 2))
+async def lab() -> GroupHarness:
+    return GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS // 2))
 
 
-def commit(lab: GroupLab, offset: int, group: str = "g", version: int = 6, **fields: Any) -> int:
+def commit(lab: GroupHarness, offset: int, group: str = "g", version: int = 6, **fields: Any) -> int:
     """The error code of a commit in the transaction of PRODUCER."""
     row = OffsetCommitRequest.OffsetCommitRequestTopic
     partitions = [row.OffsetCommitRequestPartition(partition_index=0, committed_offset=offset, committed_metadata="m")]
@@ -33,18 +33,20 @@ def commit(lab: GroupLab, offset: int, group: str = "g", version: int = 6, **fie
     return code
 
 
-def end(lab: GroupLab, is_commit: bool = True, producer: Producer = PRODUCER) -> int | Reply[int]:
+def end(lab: GroupHarness, is_commit: bool = True, producer: Producer = PRODUCER) -> int | Reply[int]:
     return lab.coordinator.end_transaction(0, EndTransaction(producer, is_commit))
 
 
-def stable(lab: GroupLab) -> tuple[int, int]:
+def stable(lab: GroupHarness) -> tuple[int, int]:
     """The error code and the offset for a consumer that requires stable offsets."""
     found = lab.fetch("g", {"t": [0]}, stable=True).topics[0].partitions[0]
     return found.error_code, found.committed_offset
 
 
 @pytest.mark.parametrize(("is_commit", "expected"), [(True, 7), (False, 3)])
-async def test_offsets_are_pending_until_the_transaction_ends(lab: GroupLab, is_commit: bool, expected: int) -> None:
+async def test_offsets_are_pending_until_the_transaction_ends(
+    lab: GroupHarness, is_commit: bool, expected: int
+) -> None:
     lab.commit("g", 3)
     assert commit(lab, 7) == errors.NONE
     for _ in range(2):
@@ -58,7 +60,7 @@ async def test_offsets_are_pending_until_the_transaction_ends(lab: GroupLab, is_
         lab.restart()
 
 
-async def test_offsets_show_when_the_marker_is_replicated(lab: GroupLab) -> None:
+async def test_offsets_show_when_the_marker_is_replicated(lab: GroupHarness) -> None:
     lab.commit("g", 3)
     commit(lab, 7)
     lab.partition.commits = False
@@ -70,13 +72,13 @@ async def test_offsets_show_when_the_marker_is_replicated(lab: GroupLab) -> None
     assert lab.offsets("g") == {("t", 0): 7}
 
 
-async def test_a_marker_for_a_partition_that_is_not_served_here(lab: GroupLab) -> None:
+async def test_a_marker_for_a_partition_that_is_not_served_here(lab: GroupHarness) -> None:
     assert lab.coordinator.end_transaction(1, EndTransaction(PRODUCER, True)) == errors.NOT_COORDINATOR
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
     assert end(lab) == errors.COORDINATOR_NOT_AVAILABLE
 
 
-async def test_who_may_commit(lab: GroupLab) -> None:
+async def test_who_may_commit(lab: GroupHarness) -> None:
     member = {"generation_id_or_member_epoch": 1, "member_id": "m"}
     assert commit(lab, 1, **member) == errors.GROUP_ID_NOT_FOUND
     assert commit(lab, 1, version=5, **member) == errors.ILLEGAL_GENERATION
@@ -96,7 +98,7 @@ async def test_who_may_commit(lab: GroupLab) -> None:
     assert consumer.commit(1) == errors.REBALANCE_IN_PROGRESS
 
 
-async def test_pending_offsets_do_not_expire(lab: GroupLab) -> None:
+async def test_pending_offsets_do_not_expire(lab: GroupHarness) -> None:
     lab.commit("g", 3)
     commit(lab, 7)
     lab.advance(3 * DAY_MS)

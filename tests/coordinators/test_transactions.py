@@ -11,18 +11,18 @@ from klamm.coordinators.transactions.transaction_coordinator import MARKER_WAIT_
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.formats.metadata_records import FeatureLevelRecord
-from tests.coordinators.group_lab import result
-from tests.coordinators.transaction_lab import TransactionLab
+from tests.coordinators.group_harness import result
+from tests.coordinators.transaction_harness import TransactionHarness
 
 
 @pytest.fixture(params=[0, 1, 2])
-def lab(request: pytest.FixtureRequest) -> TransactionLab:
-    return TransactionLab(request.param)
+def lab(request: pytest.FixtureRequest) -> TransactionHarness:
+    return TransactionHarness(request.param)
 
 
 @pytest.mark.parametrize("commit", [True, False])
 @pytest.mark.parametrize("client_version", [0, 2])
-def test_a_transaction(lab: TransactionLab, commit: bool, client_version: int) -> None:
+def test_a_transaction(lab: TransactionHarness, commit: bool, client_version: int) -> None:
     producer = lab.init()
     assert (producer, lab.state()) == (ProducerEpoch(1000, 0), "Empty")
     assert lab.add(producer, ("t", 0), ("u", 1), client_version=client_version) == errors.NONE
@@ -38,7 +38,7 @@ def test_a_transaction(lab: TransactionLab, commit: bool, client_version: int) -
 
 
 def test_a_cluster_is_upgraded_during_a_transaction() -> None:
-    lab = TransactionLab(0)
+    lab = TransactionHarness(0)
     producer = lab.init()
     lab.add(producer, client_version=0)
     lab.change(FeatureLevelRecord(name="transaction.version", feature_level=2))
@@ -53,7 +53,7 @@ def test_a_cluster_is_upgraded_during_a_transaction() -> None:
 
 
 def test_the_outcome_is_committed_before_the_markers_are_sent() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer)
     lab.partition.commits = False
@@ -66,7 +66,7 @@ def test_the_outcome_is_committed_before_the_markers_are_sent() -> None:
 
 
 def test_requests_wait_for_the_markers() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0), ("t", 1))
     lab.leaders[2].is_slow = True
@@ -78,7 +78,7 @@ def test_requests_wait_for_the_markers() -> None:
 
 
 def test_the_next_transaction_waits_a_moment_for_the_markers() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0))
     lab.leaders[1].is_slow = True
@@ -95,7 +95,7 @@ def test_the_next_transaction_waits_a_moment_for_the_markers() -> None:
 
 
 def test_the_next_transaction_does_not_wait_for_another_coordinator() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer)
     lab.leaders[1].is_slow = True
@@ -106,7 +106,7 @@ def test_the_next_transaction_does_not_wait_for_another_coordinator() -> None:
 
 
 def test_markers_are_repeated_until_all_leaders_have_them() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0), ("t", 1), ("u", 0))
     lab.leaders[1].codes = {("u", 0): errors.NOT_ENOUGH_REPLICAS}
@@ -123,7 +123,7 @@ def test_markers_are_repeated_until_all_leaders_have_them() -> None:
 
 
 def test_deleted_partitions_need_no_markers() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0), ("u", 0))
     lab.delete("u")
@@ -132,7 +132,7 @@ def test_deleted_partitions_need_no_markers() -> None:
 
 
 def test_a_partition_with_a_newer_epoch_needs_no_marker() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0), ("u", 0))
     lab.leaders[1].codes = {("u", 0): errors.INVALID_PRODUCER_EPOCH}
@@ -141,7 +141,7 @@ def test_a_partition_with_a_newer_epoch_needs_no_marker() -> None:
 
 
 def test_a_coordinator_that_was_replaced_gives_up() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer)
     lab.leaders[1].codes = {("t", 0): errors.TRANSACTION_COORDINATOR_FENCED}
@@ -151,7 +151,7 @@ def test_a_coordinator_that_was_replaced_gives_up() -> None:
 
 
 def test_a_partition_without_a_leader_gets_its_marker_later() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0))
     lab.lead("t", 0, -1)
@@ -163,7 +163,7 @@ def test_a_partition_without_a_leader_gets_its_marker_later() -> None:
 
 
 def test_markers_of_several_transactions_are_sent_together() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     names = [f"x{n}" for n in range(10)]
     producers = {name: lab.init(name=name) for name in names}
     for name, producer in producers.items():
@@ -179,7 +179,7 @@ def test_markers_of_several_transactions_are_sent_together() -> None:
 
 @pytest.mark.parametrize("commit", [True, False])
 def test_a_new_coordinator_continues(commit: bool) -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer, ("t", 0), ("t", 1))
     lab.leaders[1].is_slow = True
@@ -197,7 +197,7 @@ def test_a_new_coordinator_continues(commit: bool) -> None:
 
 
 def test_an_append_that_fails_changes_nothing() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer)
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
@@ -209,7 +209,7 @@ def test_an_append_that_fails_changes_nothing() -> None:
 
 
 def test_the_end_is_logged_when_the_log_accepts_it_again() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producer = lab.init()
     lab.add(producer)
     lab.leaders[1].is_slow = True

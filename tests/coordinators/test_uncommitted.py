@@ -11,24 +11,24 @@ import pytest
 
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.kproto import errors
-from tests.coordinators.group_lab import SETTINGS, GroupLab, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 TIMEOUT_MS = 5000
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab(SETTINGS)
+async def lab() -> GroupHarness:
+    return GroupHarness(SETTINGS)
 
 
-def seen(lab: GroupLab) -> dict[str, str]:
+def seen(lab: GroupHarness) -> dict[str, str]:
     """Group -> state, as ListGroups gives it without waiting; DescribeGroups agrees."""
     listed = {g.group_id: g.group_state for g in result(lab.coordinator.list_groups((), ())).groups}
     assert {group: lab.describe(group).group_state for group in listed} == listed
     return listed
 
 
-async def test_offsets_are_read_as_they_are_committed(lab: GroupLab) -> None:
+async def test_offsets_are_read_as_they_are_committed(lab: GroupHarness) -> None:
     lab.commit("g", 1)
     lab.commit("g", 1, "u")
     lab.partition.commits = False
@@ -42,7 +42,7 @@ async def test_offsets_are_read_as_they_are_committed(lab: GroupLab) -> None:
     assert lab.offsets("g") == {("t", 0): 3, ("new", 0): 3}
 
 
-async def test_each_commit_shows_what_it_covers(lab: GroupLab) -> None:
+async def test_each_commit_shows_what_it_covers(lab: GroupHarness) -> None:
     lab.partition.commits = False
     ends = []
     for offset in range(1, 5):
@@ -54,7 +54,7 @@ async def test_each_commit_shows_what_it_covers(lab: GroupLab) -> None:
     assert not list(lab.shard.uncommitted.groups())
 
 
-async def test_groups_come_and_go_with_their_commit(lab: GroupLab) -> None:
+async def test_groups_come_and_go_with_their_commit(lab: GroupHarness) -> None:
     lab.commit("old", 1)
     lab.partition.commits = False
     lab.ask_commit("new", 1)
@@ -68,7 +68,7 @@ async def test_groups_come_and_go_with_their_commit(lab: GroupLab) -> None:
     assert seen(lab) == {}
 
 
-async def test_a_group_is_stable_when_its_assignment_is_committed(lab: GroupLab) -> None:
+async def test_a_group_is_stable_when_its_assignment_is_committed(lab: GroupHarness) -> None:
     member = lab.member()
     member.join()
     lab.advance(0)
@@ -82,7 +82,7 @@ async def test_a_group_is_stable_when_its_assignment_is_committed(lab: GroupLab)
     assert lab.describe("g").members[0].member_assignment == b"1"
 
 
-async def test_stable_offsets_wait_for_earlier_commits(lab: GroupLab) -> None:
+async def test_stable_offsets_wait_for_earlier_commits(lab: GroupHarness) -> None:
     """Consumers continue from there."""
     lab.partition.commits = False
     lab.ask_commit("g", 7)
@@ -93,7 +93,7 @@ async def test_stable_offsets_wait_for_earlier_commits(lab: GroupLab) -> None:
 
 
 @pytest.mark.settings("offsets.commit.timeout.ms")
-async def test_no_response_waits_longer_than_offsets_commit_timeout_ms(lab: GroupLab) -> None:
+async def test_no_response_waits_longer_than_offsets_commit_timeout_ms(lab: GroupHarness) -> None:
     member = lab.member()
     member.join()
     lab.advance(0)
@@ -116,7 +116,7 @@ async def test_no_response_waits_longer_than_offsets_commit_timeout_ms(lab: Grou
     assert member.synced().assignment == b"1"
 
 
-async def test_errors_that_are_never_read_are_not_logged(lab: GroupLab, caplog: pytest.LogCaptureFixture) -> None:
+async def test_errors_that_are_never_read_are_not_logged(lab: GroupHarness, caplog: pytest.LogCaptureFixture) -> None:
     lab.partition.commits = False
     for group in range(3):
         lab.member(group=f"g{group}").ask_join()

@@ -8,22 +8,22 @@ from klamm.kproto import errors
 from klamm.patterns.automaton import compile_pattern
 from klamm.patterns.char_classes import PatternError
 from klamm.runtime.steps import Work, do_at_once
-from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
+from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
 from tests.counting import bytecodes
 
 
 @pytest.fixture
-async def lab() -> ConsumerLab:
-    return ConsumerLab(orders=2, payments=1, other=1)
+async def lab() -> ConsumerHarness:
+    return ConsumerHarness(orders=2, payments=1, other=1)
 
 
-def reader(lab: ConsumerLab, pattern: str, member_id: str = "a") -> Consumer:
+def reader(lab: ConsumerHarness, pattern: str, member_id: str = "a") -> Consumer:
     member = lab.consumer(member_id, subscribed_topic_names=None, subscribed_topic_regex=pattern).join()
     lab.advance(0)
     return member
 
 
-async def test_topics_are_found(lab: ConsumerLab) -> None:
+async def test_topics_are_found(lab: ConsumerHarness) -> None:
     member = reader(lab, "orders|pay.*")
     assert member.owned == {}, "the topics are not known yet"
     assert member.beat() == 0
@@ -31,7 +31,7 @@ async def test_topics_are_found(lab: ConsumerLab) -> None:
     assert lab.described().members[0].subscribed_topic_regex == "orders|pay.*"
 
 
-async def test_new_topics_are_found_at_the_earliest_after_ten_seconds(lab: ConsumerLab) -> None:
+async def test_new_topics_are_found_at_the_earliest_after_ten_seconds(lab: ConsumerHarness) -> None:
     member = reader(lab, "pay.*")
     member.beat()
     lab.create("payslips", 1)
@@ -47,14 +47,14 @@ async def test_new_topics_are_found_at_the_earliest_after_ten_seconds(lab: Consu
     assert member.owned == {"payments": [0], "payslips": [0]}
 
 
-async def test_hidden_topics_are_left_out(lab: ConsumerLab) -> None:
+async def test_hidden_topics_are_left_out(lab: ConsumerHarness) -> None:
     lab.hidden = {"payments"}
     member = reader(lab, ".*")
     member.beat()
     assert member.owned.keys() == {"orders", "other"}
 
 
-async def test_groups_with_hidden_topics_are_not_described(lab: ConsumerLab) -> None:
+async def test_groups_with_hidden_topics_are_not_described(lab: ConsumerHarness) -> None:
     lab.settle(reader(lab, "orders"))
     lab.hidden = {"payments"}
     assert len(lab.described().members) == 1
@@ -63,7 +63,7 @@ async def test_groups_with_hidden_topics_are_not_described(lab: ConsumerLab) -> 
     assert (described.error_code, described.members) == (errors.TOPIC_AUTHORIZATION_FAILED, [])
 
 
-async def test_invalid_patterns(lab: ConsumerLab) -> None:
+async def test_invalid_patterns(lab: ConsumerHarness) -> None:
     member = lab.consumer("a", subscribed_topic_names=None, subscribed_topic_regex="a(?=b)")
     assert member.ask_join() == errors.INVALID_REGULAR_EXPRESSION
     assert member.message == (
@@ -71,7 +71,7 @@ async def test_invalid_patterns(lab: ConsumerLab) -> None:
     )
 
 
-async def test_a_pattern_is_forgotten_with_its_last_member(lab: ConsumerLab) -> None:
+async def test_a_pattern_is_forgotten_with_its_last_member(lab: ConsumerHarness) -> None:
     first, second = reader(lab, "other"), reader(lab, "other", "b")
     lab.settle(first, second)
     first.leave()
@@ -83,7 +83,7 @@ async def test_a_pattern_is_forgotten_with_its_last_member(lab: ConsumerLab) -> 
     assert second.beat() == 0 and second.owned == {"orders": [0, 1]}
 
 
-async def test_thousands_of_topics_are_searched_in_steps(lab: ConsumerLab) -> None:
+async def test_thousands_of_topics_are_searched_in_steps(lab: ConsumerHarness) -> None:
     for number in range(1200):
         lab.create(f"many-{number}", 1)
     member = reader(lab, "many-.*7")
@@ -93,7 +93,7 @@ async def test_thousands_of_topics_are_searched_in_steps(lab: ConsumerLab) -> No
     assert len(member.owned) == 120
 
 
-async def test_a_thousand_names_as_alternatives(lab: ConsumerLab) -> None:
+async def test_a_thousand_names_as_alternatives(lab: ConsumerHarness) -> None:
     for name in ("prod.orders.tenant-0999.v1", "prod.orders.tenant-1000.v1"):
         lab.create(name, 1)
     member = reader(lab, "|".join(rf"prod\.orders\.tenant-{number:04}\.v1" for number in range(1000)))

@@ -16,7 +16,7 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition
+from tests.coordinators.group_harness import FakePartition
 
 DATA = Path(__file__).parents[1] / "data" / "registry"
 _TIMES = ("ts", "createTs", "updateTs")

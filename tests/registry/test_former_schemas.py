@@ -10,7 +10,7 @@ import pytest
 from klamm.kproto.records import Record, build_batch
 from klamm.schemas.kinds import parse
 from klamm.schemas.protobuf.kind import ProtobufSchema
-from tests.coordinators.group_lab import FakePartition
+from tests.coordinators.group_harness import FakePartition
 from tests.registry.recorded import Registry, comparable, rows
 
 REQUESTS = list(rows("former-requests"))

@@ -20,7 +20,7 @@ from klamm.registry.stored_schema import SchemaContent
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition
+from tests.coordinators.group_harness import FakePartition
 from tests.counting import bytecodes
 from tests.deferred_io import DeferredIo
 from tests.registry.recorded import Registry

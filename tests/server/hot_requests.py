@@ -18,7 +18,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
-from tests.coordinators.group_lab import subscription
+from tests.coordinators.group_harness import subscription
 from tests.served_node import ServedNode
 from tests.server.read_events import Peer
 

@@ -10,7 +10,7 @@ import pytest
 from klamm.client.channel import Channel, Channels
 from klamm.control.groups import remove_members
 from klamm.control.node_context import NodeContext
-from klamm.coordinators.groups.group_settings import TimesByGroup
+from klamm.coordinators.groups.group_settings import GroupConfigCache
 from klamm.kproto import errors
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -268,7 +268,7 @@ def test_intervals_that_a_user_has_set_stay(kind: str, source: str) -> None:
 def test_large_groups_are_assigned_less_often(settings: dict[str, str], intervals_ms: list[int]) -> None:
     async def story(world: World) -> list[int]:
         broker = world.node().broker
-        times = TimesByGroup(broker.settings.group).of(broker.metadata.image, "g")
+        times = GroupConfigCache(broker.settings.group).of(broker.metadata.image, "g")
         return [times.assignment_interval_of(members) for members in (32, 1000, 100_000)]
 
     assert play(story, **settings) == intervals_ms

@@ -1,6 +1,6 @@
 """The code shared by consumer, share and streams groups, in which the coordinator assigns and members have epochs.
 
-`EpochGroup` is the state of one group. For each group type, a shard has one `Sessions` and one `Description`.
+`EpochGroup` is the state of one group. For each group type, a shard has one `MemberTimeouts` and one `GroupDescriber`.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class EpochGroup(Group, Generic[M]):
         return commit_ms
 
 
-class Sessions(Generic[G]):
+class MemberTimeouts(Generic[G]):
     """Manages member timeouts. `remove(changes, group, member)` is called when a member misses a deadline."""
 
     def __init__(
@@ -216,7 +216,7 @@ class Sessions(Generic[G]):
         return again.decide(None)
 
 
-class Description(ABC, Generic[G, D]):
+class GroupDescriber(ABC, Generic[G, D]):
     """Serves the describe API of one group type. A response is held until the state that it shows is committed."""
 
     kind: type[G]

@@ -24,10 +24,10 @@ from klamm.coordinators.groups.group_listing import (
 )
 from klamm.coordinators.groups.group_records import GROUP_RECORD_TYPES
 from klamm.coordinators.groups.group_settings import (
+    GroupConfigCache,
     GroupSettings,
     GroupTimes,
     GroupValues,
-    TimesByGroup,
     default_values,
 )
 from klamm.coordinators.groups.group_shard import GroupShard
@@ -104,7 +104,7 @@ class GroupCoordinator:
         self._settings, self._kafka_clock, self._image = settings, runtime.kafka_clock, image
         self._steps = Scope(runtime.steps)
         self._clock, self._share_states = runtime.clock, share_states
-        self._times = times = TimesByGroup(group_values)
+        self._times = times = GroupConfigCache(group_values)
         misplaced = MisplacedGroups(lambda: self.runtime)
         self.dissolved: set[str] = set()
         self.events = events = GroupEvents(runtime.kafka_clock)

@@ -42,7 +42,7 @@ class ConsumerSettings(NamedTuple):
     """The minimum time between regex refreshes, even after changes. Fixed in Kafka, and 0 with `klamm.lenient`."""
 
 
-class ShareSettings(NamedTuple):
+class ShareGroupSettings(NamedTuple):
     """Broker settings for share groups, with Kafka's defaults."""
 
     max_size: int = 200
@@ -76,7 +76,7 @@ class GroupSettings(NamedTuple):
     load_buffer_size_bytes: int = 5242880
     commit_timeout_ms: int = 5000
     consumer: ConsumerSettings = ConsumerSettings()
-    share: ShareSettings = ShareSettings()
+    share: ShareGroupSettings = ShareGroupSettings()
     streams: StreamsSettings = StreamsSettings()
 
 
@@ -103,7 +103,7 @@ def group_settings(config: GroupConfig) -> GroupSettings:
             pattern_refresh_interval_ms=config.int("group.consumer.regex.refresh.interval.ms"),
             pattern_refresh_min_interval_ms=0 if config.bool("klamm.lenient") else 10000,
         ),
-        share=ShareSettings(
+        share=ShareGroupSettings(
             max_size=config.int("group.share.max.size"),
             initialize_retry_interval_ms=config.int("group.share.initialize.retry.interval.ms"),
         ),
@@ -177,7 +177,7 @@ class StreamsValues(NamedTuple):
     """The settings that affect assignments, in the form stored in the group's record."""
 
 
-class TimesByGroup:
+class GroupConfigCache:
     """Caches each group's settings until a dynamic config changes, because every heartbeat needs them."""
 
     def __init__(self, values: GroupValues) -> None:

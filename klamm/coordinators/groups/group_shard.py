@@ -20,7 +20,7 @@ from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import GroupListing
 from klamm.coordinators.groups.group_records import group_type_of
-from klamm.coordinators.groups.group_settings import GroupSettings, TimesByGroup, default_values
+from klamm.coordinators.groups.group_settings import GroupConfigCache, GroupSettings, default_values
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.heartbeat_waiters import HeartbeatWaiters
 from klamm.coordinators.groups.offsets.offset_commands import OffsetCommands
@@ -67,7 +67,7 @@ class GroupShard:
         runtime: Runtime,
         entropy: Entropy,
         high_watermark: Callable[[], int] = lambda: 0,
-        times: TimesByGroup | None = None,
+        times: GroupConfigCache | None = None,
         hidden_topics: HiddenTopics = lambda context, names: (),
         index: int = 0,
         moves: Callable[[], Iterable[Command]] = tuple,
@@ -79,12 +79,12 @@ class GroupShard:
         events = events or GroupEvents(clock)
         self.index, self._moves = index, moves
         self.settings, self.runtime, self.entropy, self._clock = settings, runtime, entropy, clock
-        self.times, self.hidden_topics, self.events = times or TimesByGroup(default_values), hidden_topics, events
+        self.times, self.hidden_topics, self.events = times or GroupConfigCache(default_values), hidden_topics, events
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
         """The groups that a control deleted while they had members. All shards of a broker share this set."""
-        self.news = HeartbeatWaiters(runtime.steps)
+        self.heartbeat_waiters = HeartbeatWaiters(runtime.steps)
         self.offset_table = OffsetTable()
         self.rebalances = ClassicRebalance(self.groups, settings, clock, events)
         self.joins = ClassicJoin(self.groups, self.rebalances, settings, entropy)
@@ -212,7 +212,7 @@ class GroupShard:
         """Count a change of a consumer, share or streams group, and wake its waiting heartbeats."""
         if (group := self.epoch_group(group_id)) is not None:
             group.changes += 1
-        self.news.wake(group_id)
+        self.heartbeat_waiters.wake(group_id)
 
     # Life cycle
 
@@ -243,7 +243,7 @@ class GroupShard:
         changed = {} if delta.topics is None else delta.topics.changed_topics
         self.topics.update(image, any(topic_id not in delta.image.topics.by_id for topic_id in changed))
         if delta.topics is not None or delta.configs:
-            self.news.wake_all()
+            self.heartbeat_waiters.wake_all()
         if delta.topics is None or not delta.topics.deleted_topics:
             return ()
         ids: dict[str, set[bytes]] = {}
@@ -263,7 +263,7 @@ class GroupShard:
     def unloaded(self, code: int) -> None:
         for group in self.groups.values():
             group.unloaded(code)
-        self.news.wake_all()
+        self.heartbeat_waiters.wake_all()
 
     def commit_offsets(
         self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit

@@ -10,7 +10,7 @@ request, so a held heartbeat covers most of it. However, the Java client restart
 and learns nothing until the timer expires. Its interval is therefore changed only rarely.
 
 On an overloaded machine, librdkafka's heartbeats time out with such a short interval, and its reconnects add to the
-load. `_Strain` then lengthens the interval.
+load. `_OverloadBackoff` then lengthens the interval.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _STRAIN_MS: Final = 20_000
 _DOUBLINGS_MAX: Final = 6
 
 
-class _Strain:
+class _OverloadBackoff:
     """Tracks the minimum heartbeat interval, which doubles on each sign of overload and halves after 20 s without."""
 
     def __init__(self, clock: Clock) -> None:
@@ -70,7 +70,7 @@ class _Strain:
         )
 
 
-class _Beat(NamedTuple):
+class _LastHeartbeat(NamedTuple):
     """A connection's previous heartbeat. `content` is the encoded response before its interval was adapted."""
 
     group_id: str
@@ -92,7 +92,7 @@ class Heartbeats:
         steps: Scope,
     ) -> None:
         self._shards, self._times, self._clock, self._steps = shards, times, clock, steps
-        self._strain = _Strain(clock)
+        self._strain = _OverloadBackoff(clock)
 
     def serve(
         self,
@@ -135,7 +135,7 @@ class Heartbeats:
         is_repeated = False
         while True:
             shard = self._shard(group_id)
-            seen = shard and shard.news.version
+            seen = shard and shard.heartbeat_waiters.version
             response = yield from waited(execute(is_repeated))
             if response.error_code or response.member_epoch < 0:
                 return response
@@ -143,9 +143,9 @@ class Heartbeats:
             is_at_rest = changes is not None and last is not None and last[:3] == (group_id, content, changes)
             if not is_at_rest or shard is None or arrived_ms - last.arrived_ms < _EARLY * last.interval_ms:
                 break
-            if shard.news.version == seen:
+            if shard.heartbeat_waiters.version == seen:
                 yield from self._hold(poll, shard, group_id, arrived_ms + last.interval_ms)
-            if (shard.news.version, _changes(shard, request)) == (seen, changes):
+            if (shard.heartbeat_waiters.version, _changes(shard, request)) == (seen, changes):
                 break
             is_repeated = True
         since_ms = last.at_rest_since_ms if is_at_rest else now_ms()
@@ -158,14 +158,14 @@ class Heartbeats:
             group.paced.add(response.member_id)
             if len(group.paced) > 2 * len(group.members):
                 group.paced.intersection_update(group.members)
-        poll.last_heartbeat = _Beat(group_id, content, changes, arrived_ms, interval_ms, since_ms)
+        poll.last_heartbeat = _LastHeartbeat(group_id, content, changes, arrived_ms, interval_ms, since_ms)
         return response
 
     def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, limit_ms: float) -> Work[None]:
         """Wait for a change, for another request of the connection, or until shortly before `limit_ms`."""
         wait_ms = limit_ms - self._strain.interval_ms / 2 - self._clock.monotonic_ms()
         if wait_ms > 0 and not poll.is_followed:
-            woken = shard.news.watch(group_id)
+            woken = shard.heartbeat_waiters.watch(group_id)
             poll.end = partial(woken.resolve, None)
             timer = self._clock.call_later(wait_ms, poll.end)
             yield woken

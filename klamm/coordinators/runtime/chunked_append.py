@@ -17,25 +17,25 @@ KEY_BYTES: Final = 16384
 """The limit for the total key size of a chunk. `max.message.bytes` is rarely smaller."""
 
 
-def write_in_portions(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
+def append_in_chunks(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
     """Append `records` in chunks, yielding after each chunk. Raises KafkaError if an append fails.
 
     An item of None is a step without a record. Whenever the iteration pauses, all earlier records have been applied.
     """
-    portion: list[CoordinatorRecord] = []
+    chunk: list[CoordinatorRecord] = []
     size = steps = 0
     for record in records:
         steps += 1
         if record is not None:
-            portion.append(record)
+            chunk.append(record)
             size += len(record.encode_key())
         if steps >= STEPS or size >= KEY_BYTES:
-            _write(driver, portion)
+            _write(driver, chunk)
             yield
-            portion, size, steps = [], 0, 0
-    _write(driver, portion)
+            chunk, size, steps = [], 0, 0
+    _write(driver, chunk)
 
 
-def _write(driver: Driver[Entry], portion: list[CoordinatorRecord]) -> None:
-    if portion:
-        driver.run(lambda: Decision(None, portion, is_atomic=False))
+def _write(driver: Driver[Entry], chunk: list[CoordinatorRecord]) -> None:
+    if chunk:
+        driver.run(lambda: Decision(None, chunk, is_atomic=False))

@@ -13,7 +13,7 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from klamm.coordinators.runtime.chunked_append import write_in_portions
+from klamm.coordinators.runtime.chunked_append import append_in_chunks
 from klamm.coordinators.runtime.coordinator_log import CoordinatorLog, CoordinatorPartition, coordinator_error
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
 from klamm.coordinators.runtime.loading import load
@@ -59,7 +59,7 @@ class Active(NamedTuple, Generic[S]):
     loaded_ms: float
 
 
-class _Led(Generic[S]):
+class _LedPartition(Generic[S]):
     """A partition that this broker leads."""
 
     __slots__ = ("active", "failures", "index", "partition", "state", "timer")
@@ -95,7 +95,7 @@ class CoordinatorRuntime(Generic[S]):
         self._partition_count = 0
         self._announced: MetadataImage | None = None
         """The latest metadata image passed to the shards. Newer ones may be queued behind a load."""
-        self._led: dict[int, _Led[S]] = {}
+        self._led: dict[int, _LedPartition[S]] = {}
         self._lane = Lane(runtime.steps)
         self.is_closed = False
         self.loads: deque[tuple[float, float]] = deque(maxlen=100)
@@ -107,7 +107,7 @@ class CoordinatorRuntime(Generic[S]):
         """Load the shard of a partition that this broker now leads."""
         self.on_resigned(index)
         self._partition_count = self._partition_count or self._count_partitions()
-        led: _Led[S] = _Led(index, partition)
+        led: _LedPartition[S] = _LedPartition(index, partition)
         self._led[index] = led
         self._lane.do(self._load(led))
 
@@ -129,7 +129,7 @@ class CoordinatorRuntime(Generic[S]):
         for index in list(self._led):
             self.on_resigned(index)
 
-    def _load(self, led: _Led[S]) -> Iterator[None]:
+    def _load(self, led: _LedPartition[S]) -> Iterator[None]:
         if led.state is ShardState.INITIAL:
             led.state = ShardState.LOADING  # a FAILED shard stays FAILED, so that clients do not wait for each retry
         begun_ms = self._clock.monotonic_ms()
@@ -148,7 +148,7 @@ class CoordinatorRuntime(Generic[S]):
                 return
             yield
 
-    def _retry(self, led: _Led[S], error: Exception) -> None:
+    def _retry(self, led: _LedPartition[S], error: Exception) -> None:
         led.state = ShardState.FAILED
         delay_ms = min(RETRY_MS * 2 ** min(led.failures, 10), RETRY_MS_MAX)
         led.failures += 1
@@ -163,7 +163,7 @@ class CoordinatorRuntime(Generic[S]):
             exc_info=None if is_expected else error,
         )
 
-    def _activate(self, led: _Led[S], shard: S, end_offset: int) -> Iterator[None]:
+    def _activate(self, led: _LedPartition[S], shard: S, end_offset: int) -> Iterator[None]:
         settings = self._settings
         shard_log = CoordinatorLog(led.partition, self._kafka_clock, settings.compression, shard.begin_batch)
         driver: Driver[Entry] = Driver(
@@ -188,7 +188,7 @@ class CoordinatorRuntime(Generic[S]):
             if not self._is_led(led):
                 return
 
-    def _is_led(self, led: _Led[S]) -> bool:
+    def _is_led(self, led: _LedPartition[S]) -> bool:
         return self._led.get(led.index) is led
 
     # Background work
@@ -205,7 +205,7 @@ class CoordinatorRuntime(Generic[S]):
             if led.active is not None:
                 yield from self._write(led, led.active.driver, led.active.shard.on_image(delta, image))
 
-    def _schedule_cleanup(self, led: _Led[S], active: Active[S]) -> None:
+    def _schedule_cleanup(self, led: _LedPartition[S], active: Active[S]) -> None:
         def clean_up() -> None:
             self._lane.do(self._write(led, active.driver, active.shard.clean_up()))
             self._schedule_cleanup(led, active)
@@ -227,13 +227,13 @@ class CoordinatorRuntime(Generic[S]):
         return self._lane.drained()
 
     def _write(
-        self, led: _Led[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]
+        self, led: _LedPartition[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]
     ) -> Iterator[None]:
         """Append records in chunks, stopping if this broker loses the partition's leadership."""
         if not self._is_led(led):
             return
         try:
-            for _ in write_in_portions(driver, records):
+            for _ in append_in_chunks(driver, records):
                 yield
                 if not self._is_led(led):
                     return

@@ -38,7 +38,7 @@ class Shard(Protocol):
         ...
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> Iterable[CoordinatorRecord | None]:
-        """Handle a metadata change after `loaded`. Return records to append with `write_in_portions`."""
+        """Handle a metadata change after `loaded`. Return records to append with `append_in_chunks`."""
         ...
 
     def clean_up(self) -> Iterable[CoordinatorRecord | None]:

@@ -11,7 +11,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, Protocol
 
-from klamm.coordinators.transactions.transaction import State, Transaction
+from klamm.coordinators.transactions.transaction import Transaction, TransactionState
 from klamm.kproto import errors
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.request import TopicPartition
@@ -48,7 +48,7 @@ class MarkerChannel(Protocol):
     def close(self) -> None: ...
 
 
-class Ending:
+class EndingTransaction:
     """A transaction whose commit or abort is durably decided, but whose markers are not all written yet."""
 
     __slots__ = ("coordinator_epoch", "ended", "is_cancelled", "remaining", "transaction", "transactional_id")
@@ -62,10 +62,10 @@ class Ending:
         self.is_cancelled = False
 
 
-class _Part(NamedTuple):
+class _PendingMarker(NamedTuple):
     """The partitions of one transaction that have the same leader."""
 
-    ending: Ending
+    ending: EndingTransaction
     partitions: Sequence[TopicPartition]
 
 
@@ -74,7 +74,7 @@ class _Leader:
 
     def __init__(self, channel: MarkerChannel) -> None:
         self.channel = channel
-        self.unsent: list[_Part] = []
+        self.unsent: list[_PendingMarker] = []
         self.is_busy = False
         self.has_failed = False
 
@@ -87,7 +87,7 @@ class TransactionMarkers:
         clock: Clock,
         leader_of: Callable[[str, int], int | None],
         open_channel: Callable[[int], MarkerChannel],
-        done: Callable[[Ending], None],
+        done: Callable[[EndingTransaction], None],
     ) -> None:
         """`leader_of(topic, index)` returns the leader's id, -1 if there is none, or None for an unknown partition.
 
@@ -95,19 +95,19 @@ class TransactionMarkers:
         """
         self._clock, self._leader_of, self._open_channel, self._done = clock, leader_of, open_channel, done
         self._leaders: dict[int, _Leader] = {}
-        self._to_retry: list[_Part] = []
+        self._to_retry: list[_PendingMarker] = []
         self._is_closed = False
 
-    def begin(self, ending: Ending) -> None:
+    def begin(self, ending: EndingTransaction) -> None:
         """Send the markers of a transaction."""
-        self._route([_Part(ending, sorted(ending.remaining))])
+        self._route([_PendingMarker(ending, sorted(ending.remaining))])
 
     def close(self) -> None:
         self._is_closed = True
         for leader in self._leaders.values():
             leader.channel.close()
 
-    def _route(self, parts: Iterable[_Part]) -> None:
+    def _route(self, parts: Iterable[_PendingMarker]) -> None:
         """Queue markers for their partitions' current leaders, and send them."""
         changed: dict[int, _Leader] = {}
         for ending, partitions in parts:
@@ -122,12 +122,12 @@ class TransactionMarkers:
                     by_leader.setdefault(leader_id, []).append(partition)
             for leader_id, led in by_leader.items():
                 if leader_id < 0:
-                    self._retry(_Part(ending, led))
+                    self._retry(_PendingMarker(ending, led))
                     continue
                 leader = self._leaders.get(leader_id)
                 if leader is None:
                     leader = self._leaders[leader_id] = _Leader(self._open_channel(leader_id))
-                leader.unsent.append(_Part(ending, led))
+                leader.unsent.append(_PendingMarker(ending, led))
                 changed[leader_id] = leader
             if not ending.remaining:
                 self._done(ending)
@@ -146,7 +146,7 @@ class TransactionMarkers:
         elif leader.unsent:
             self._send(leader)
 
-    def _responded(self, leader: _Leader, parts: list[_Part], result: Message | Exception) -> None:
+    def _responded(self, leader: _Leader, parts: list[_PendingMarker], result: Message | Exception) -> None:
         leader.is_busy = False
         if self._is_closed:
             return
@@ -169,7 +169,7 @@ class TransactionMarkers:
                 self._written(part, codes)
         self._send(leader)
 
-    def _written(self, part: _Part, codes: dict[tuple[int, str, int], int]) -> None:
+    def _written(self, part: _PendingMarker, codes: dict[tuple[int, str, int], int]) -> None:
         ending, failed = part.ending, []
         for partition in part.partitions:
             code = codes.get((ending.transaction.producer_id, *partition), errors.UNKNOWN_SERVER_ERROR)
@@ -182,11 +182,11 @@ class TransactionMarkers:
             else:
                 failed.append(partition)
         if failed:
-            self._retry(_Part(ending, failed))
+            self._retry(_PendingMarker(ending, failed))
         elif not ending.remaining and not ending.is_cancelled:
             self._done(ending)
 
-    def _retry(self, part: _Part) -> None:
+    def _retry(self, part: _PendingMarker) -> None:
         self._to_retry.append(part)
         if len(self._to_retry) == 1:
             self._clock.call_later(RETRY_MS, self._retry_all)
@@ -197,12 +197,12 @@ class TransactionMarkers:
             self._route(parts)
 
 
-def _marker(part: _Part) -> Marker:
+def _marker(part: _PendingMarker) -> Marker:
     transaction = part.ending.transaction
     return Marker(
         producer_id=transaction.producer_id,
         producer_epoch=transaction.producer_epoch,
-        transaction_result=transaction.state is State.PREPARE_COMMIT,
+        transaction_result=transaction.state is TransactionState.PREPARE_COMMIT,
         topics=[
             Marker.WritableTxnMarkerTopic(name=topic, partition_indexes=[index for _, index in rows])
             for topic, rows in groupby(part.partitions, itemgetter(0))

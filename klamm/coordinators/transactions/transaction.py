@@ -19,7 +19,7 @@ EPOCH_BUMP_SINCE: Final = 2
 NO_PARTITIONS: Final[frozenset[TopicPartition]] = frozenset()
 
 
-class State(IntEnum):
+class TransactionState(IntEnum):
     """A transaction's state, with Kafka's numeric codes. DEAD and PREPARE_EPOCH_FENCE are never persisted."""
 
     EMPTY = 0
@@ -37,7 +37,7 @@ class State(IntEnum):
         return _TEXTS[self]
 
 
-_TEXTS: Final = {state: state.name.title().replace("_", "") for state in State}
+_TEXTS: Final = {state: state.name.title().replace("_", "") for state in TransactionState}
 STATES: Final = {text: state for state, text in _TEXTS.items()}
 
 
@@ -61,7 +61,7 @@ class Transaction(NamedTuple):
     producer_id: int
     producer_epoch: int = -1
     timeout_ms: int = 0
-    state: State = State.EMPTY
+    state: TransactionState = TransactionState.EMPTY
     partitions: frozenset[TopicPartition] = NO_PARTITIONS
     start_ms: int = -1
     update_ms: int = -1
@@ -76,7 +76,7 @@ class Transaction(NamedTuple):
     @property
     def is_ending(self) -> bool:
         """Whether the outcome is decided, and some partitions may not have their markers yet."""
-        return self.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT)
+        return self.state in (TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT)
 
 
 class TransactionRecord(CoordinatorRecord):
@@ -92,7 +92,9 @@ def record_of(transactional_id: str, transaction: Transaction, transaction_versi
         producer_epoch=transaction.producer_epoch,
         transaction_timeout_ms=transaction.timeout_ms,
         transaction_status=transaction.state,
-        transaction_partitions=None if transaction.state is State.EMPTY else _by_topic(transaction.partitions),
+        transaction_partitions=None
+        if transaction.state is TransactionState.EMPTY
+        else _by_topic(transaction.partitions),
         transaction_last_update_timestamp_ms=transaction.update_ms,
         transaction_start_timestamp_ms=transaction.start_ms,
     )
@@ -121,7 +123,7 @@ def transaction_of(record: CoordinatorRecord) -> Transaction:
         producer_id=value.producer_id,
         producer_epoch=value.producer_epoch,
         timeout_ms=value.transaction_timeout_ms,
-        state=State(value.transaction_status),
+        state=TransactionState(value.transaction_status),
         partitions=frozenset((t.topic, index) for t in value.transaction_partitions or () for index in t.partition_ids),
         start_ms=value.transaction_start_timestamp_ms,
         update_ms=value.transaction_last_update_timestamp_ms,

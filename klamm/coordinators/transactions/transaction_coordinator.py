@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
-from klamm.coordinators.transactions.markers import RETRY_MS, Ending, MarkerChannel, TransactionMarkers
+from klamm.coordinators.transactions.markers import RETRY_MS, EndingTransaction, MarkerChannel, TransactionMarkers
 from klamm.coordinators.transactions.transaction import TRANSACTION_RECORD_TYPES, InitializedProducer, ProducerEpoch
 from klamm.coordinators.transactions.transaction_listing import (
     DescribedTransaction,
@@ -73,16 +73,16 @@ class CoordinatorDependencies(NamedTuple):
 class TransactionCoordinator:
     """Serves the requests for all transactional ids that this broker coordinates."""
 
-    def __init__(self, settings: TransactionSettings, runtime: Runtime, ports: CoordinatorDependencies) -> None:
-        self._settings, self._image = settings, ports.image
+    def __init__(self, settings: TransactionSettings, runtime: Runtime, deps: CoordinatorDependencies) -> None:
+        self._settings, self._image = settings, deps.image
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
-        self._markers = TransactionMarkers(self._clock, self._leader_of, ports.open_channel, self._complete)
+        self._markers = TransactionMarkers(self._clock, self._leader_of, deps.open_channel, self._complete)
         self.is_paused = False
         """Whether new transactions must wait. A control sets this until the open ones have ended."""
-        shard_ports = ShardDependencies(
+        shard_dependencies = ShardDependencies(
             settings,
             self._kafka_clock,
-            ports.new_producer_id,
+            deps.new_producer_id,
             self._transaction_version,
             self._markers,
             lambda: self.is_paused,
@@ -95,10 +95,10 @@ class TransactionCoordinator:
                 commit_timeout_ms=COMMIT_TIMEOUT_MS,
                 cleanup_interval_ms=settings.expiration_check_interval_ms,
             ),
-            lambda _, partition: TransactionShard(shard_ports, partition),
+            lambda _, partition: TransactionShard(shard_dependencies, partition),
             runtime,
-            ports.partition_count,
-            ports.image,
+            deps.partition_count,
+            deps.image,
         )
         self._lane = Lane(runtime.steps)
         self._timer: Timer | None = None
@@ -276,7 +276,7 @@ class TransactionCoordinator:
         partition = None if known is None else known.partitions.get(index)
         return None if partition is None else partition.leader
 
-    def _complete(self, ending: Ending) -> None:
+    def _complete(self, ending: EndingTransaction) -> None:
         """Record a transaction as complete once all its markers are written, retrying if the append fails."""
         if ending.is_cancelled or self.runtime.is_closed:
             return

@@ -11,8 +11,14 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.runtime.uncommitted import Uncommitted
 from klamm.coordinators.transactions import transitions
-from klamm.coordinators.transactions.markers import Ending, TransactionMarkers
-from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Transaction, record_of, transaction_of
+from klamm.coordinators.transactions.markers import EndingTransaction, TransactionMarkers
+from klamm.coordinators.transactions.transaction import (
+    ProducerEpoch,
+    Transaction,
+    TransactionState,
+    record_of,
+    transaction_of,
+)
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -35,7 +41,7 @@ R = TypeVar("R")
 IDS_PER_STEP: Final = 50
 NO_TIMEOUT_MS: Final = 2147483647
 """The timeout of producers with two-phase commit (KIP-939)."""
-_EXPIRABLE: Final = (State.EMPTY, State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
+_EXPIRABLE: Final = (TransactionState.EMPTY, TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
 
 
 class ShardDependencies(NamedTuple):
@@ -55,13 +61,13 @@ class ShardDependencies(NamedTuple):
 class TransactionShard:
     """The `Shard` implementation for transactions. Its commands raise KafkaError to reject a request."""
 
-    def __init__(self, ports: ShardDependencies, partition: CoordinatorPartition) -> None:
-        self._ports, self._partition = ports, partition
+    def __init__(self, deps: ShardDependencies, partition: CoordinatorPartition) -> None:
+        self._deps, self._partition = deps, partition
         self._uncommitted = Uncommitted(lambda: partition.high_watermark)
         self.transactions: dict[str, Transaction] = {}
         self._open: dict[str, None] = {}
         """The ids with an ongoing transaction, oldest transaction first."""
-        self._endings: dict[str, Ending] = {}
+        self._endings: dict[str, EndingTransaction] = {}
 
     # -- Shard
 
@@ -80,7 +86,7 @@ class TransactionShard:
             self._open.pop(transactional_id, None)
             return
         new = self.transactions[transactional_id] = transaction_of(record)
-        if new.state is State.ONGOING:
+        if new.state is TransactionState.ONGOING:
             self._open.setdefault(transactional_id)
         else:
             self._open.pop(transactional_id, None)
@@ -103,7 +109,7 @@ class TransactionShard:
 
     def clean_up(self) -> Iterator[CoordinatorRecord | None]:
         """Forget transactional ids that have been idle for transactional.id.expiration.ms."""
-        age_ms, limit_ms = self._ports.clock.age_ms, self._ports.settings.expiration_ms
+        age_ms, limit_ms = self._deps.clock.age_ms, self._deps.settings.expiration_ms
         for transactional_id in list(self.transactions):
             transaction = self.transactions.get(transactional_id)
             if transaction is None or transaction.state not in _EXPIRABLE or age_ms(transaction.update_ms) < limit_ms:
@@ -118,7 +124,7 @@ class TransactionShard:
 
     # -- readers
 
-    def ending(self, transactional_id: str) -> Ending | None:
+    def ending(self, transactional_id: str) -> EndingTransaction | None:
         """Return the id's last transaction if its markers are still being written, otherwise None."""
         ending = self._endings.get(transactional_id)
         return None if ending is None or ending.ended.is_resolved else ending
@@ -154,7 +160,7 @@ class TransactionShard:
         transaction = self.transactions[transactional_id]
         if transaction.timeout_ms == NO_TIMEOUT_MS:
             return math.inf
-        return transaction.timeout_ms - self._ports.clock.age_ms(transaction.start_ms)
+        return transaction.timeout_ms - self._deps.clock.age_ms(transaction.start_ms)
 
     # -- commands
 
@@ -164,27 +170,27 @@ class TransactionShard:
         """Return a producer's new id and epoch, or None if it must retry because its open transaction is
         being aborted.
         """
-        ports, now_ms = self._ports, self._ports.clock.time_ms()
+        deps, now_ms = self._deps, self._deps.clock.time_ms()
         old = self.transactions.get(transactional_id)
         if old is None:
-            old = Transaction(ports.new_producer_id())
+            old = Transaction(deps.new_producer_id())
         if old.is_ending:
             raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
         transitions.check_known(old, known)
-        if old.state is State.ONGOING:
-            fenced = transitions.fence(old, ports.transaction_version(), now_ms, ports.new_producer_id)
+        if old.state is TransactionState.ONGOING:
+            fenced = transitions.fence(old, deps.transaction_version(), now_ms, deps.new_producer_id)
             return self._end(transactional_id, fenced, None)
-        new = transitions.begin_producer(old, timeout_ms, known, now_ms, ports.new_producer_id)
+        new = transitions.begin_producer(old, timeout_ms, known, now_ms, deps.new_producer_id)
         return Decision(ProducerEpoch(new.producer_id, new.producer_epoch), [self._record(transactional_id, new)])
 
     def add_partitions(
         self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition], client_version: int
     ) -> Decision[int, Entry]:
         """Add partitions to the producer's transaction, starting one if none is open."""
-        now_ms = self._ports.clock.time_ms()
+        now_ms = self._deps.clock.time_ms()
         old = self._get(transactional_id)
         new = transitions.add_partitions(old, producer, partitions, client_version, now_ms)
-        if old.state is not State.ONGOING and self._ports.is_paused():
+        if old.state is not TransactionState.ONGOING and self._deps.is_paused():
             raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
         return Decision(errors.NONE, () if new is None else [self._record(transactional_id, new)])
 
@@ -200,8 +206,8 @@ class TransactionShard:
         self, transactional_id: str, producer: ProducerEpoch, is_commit: bool, client_version: int
     ) -> Decision[ProducerEpoch, Entry]:
         """Commit or abort a transaction. Return the producer id and epoch for the next one."""
-        old, ports = self._get(transactional_id), self._ports
-        new = transitions.end(old, producer, is_commit, client_version, ports.clock.time_ms(), ports.new_producer_id)
+        old, deps = self._get(transactional_id), self._deps
+        new = transitions.end(old, producer, is_commit, client_version, deps.clock.time_ms(), deps.new_producer_id)
         if new is None:
             return Decision(ProducerEpoch(old.producer_id, old.producer_epoch))
         after = transitions.complete(new, new.update_ms)
@@ -210,17 +216,17 @@ class TransactionShard:
     def abort_timed_out(self, transactional_id: str) -> Decision[None, Entry]:
         """Abort a transaction that `timed_out` has listed, if it is still open and overdue."""
         old = self.transactions.get(transactional_id)
-        if old is None or old.state is not State.ONGOING or self.left_ms(transactional_id) >= 0:
+        if old is None or old.state is not TransactionState.ONGOING or self.left_ms(transactional_id) >= 0:
             return Decision(None)
         log.info("aborting the transaction of transactional id %s: open for %d ms", transactional_id, old.timeout_ms)
         return self.abort(transactional_id)
 
     def abort(self, transactional_id: str) -> Decision[None, Entry]:
         """Abort the open transaction of an id, if it has one, and fence its producer."""
-        ports, old = self._ports, self._get(transactional_id)
-        if old.state is not State.ONGOING:
+        deps, old = self._deps, self._get(transactional_id)
+        if old.state is not TransactionState.ONGOING:
             return Decision(None)
-        fenced = transitions.fence(old, ports.transaction_version(), ports.clock.time_ms(), ports.new_producer_id)
+        fenced = transitions.fence(old, deps.transaction_version(), deps.clock.time_ms(), deps.new_producer_id)
         return self._end(transactional_id, fenced, None)
 
     def replace(self, transactional_id: str, transaction: Transaction) -> Decision[None, Entry]:
@@ -228,12 +234,12 @@ class TransactionShard:
         is_same = self.transactions.get(transactional_id) == transaction
         return Decision(None, () if is_same else [self._record(transactional_id, transaction)])
 
-    def complete(self, ending: Ending) -> Decision[None, Entry]:
+    def complete(self, ending: EndingTransaction) -> Decision[None, Entry]:
         """Record a transaction as complete, now that all its markers are written."""
         transactional_id = ending.transactional_id
         if self._endings.get(transactional_id) is not ending:
             return Decision(None)
-        new = transitions.complete(self.transactions[transactional_id], self._ports.clock.time_ms())
+        new = transitions.complete(self.transactions[transactional_id], self._deps.clock.time_ms())
 
         def committed(code: int) -> None:
             if not code and self._endings.get(transactional_id) is ending:
@@ -250,7 +256,7 @@ class TransactionShard:
         return transaction
 
     def _record(self, transactional_id: str, transaction: Transaction) -> CoordinatorRecord:
-        return record_of(transactional_id, transaction, self._ports.transaction_version())
+        return record_of(transactional_id, transaction, self._deps.transaction_version())
 
     def _end(self, transactional_id: str, new: Transaction, response: R) -> Decision[R, Entry]:
         records = [self._record(transactional_id, new)]
@@ -265,6 +271,6 @@ class TransactionShard:
         return Decision(response, records, settled=committed)
 
     def _send_markers(self, transactional_id: str, transaction: Transaction) -> None:
-        ending = Ending(transactional_id, transaction, self._partition.leader_epoch)
+        ending = EndingTransaction(transactional_id, transaction, self._partition.leader_epoch)
         self._endings[transactional_id] = ending
-        self._ports.markers.begin(ending)
+        self._deps.markers.begin(ending)

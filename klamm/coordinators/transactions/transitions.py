@@ -13,8 +13,8 @@ from klamm.coordinators.transactions.transaction import (
     EPOCH_BUMP_SINCE,
     NO_PARTITIONS,
     ProducerEpoch,
-    State,
     Transaction,
+    TransactionState,
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -22,7 +22,7 @@ from klamm.kproto.request import TopicPartition
 
 _EPOCH_MAX: Final = 32767
 """This epoch is never given to a client, so that every producer can still be fenced."""
-_COMPLETE: Final = (State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
+_COMPLETE: Final = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
 
 
 def _is_exhausted(epoch: int) -> bool:
@@ -39,7 +39,7 @@ def begin_producer(
     """
     new = old._replace(
         timeout_ms=timeout_ms,
-        state=State.EMPTY,
+        state=TransactionState.EMPTY,
         partitions=NO_PARTITIONS,
         start_ms=-1,
         update_ms=now_ms,
@@ -72,10 +72,10 @@ def check_known(old: Transaction, known: ProducerEpoch | None) -> None:
 def fence(old: Transaction, version: int, now_ms: int, new_id: Callable[[], int]) -> Transaction:
     """Abort an open transaction whose producer was replaced or timed out. `version` is the transaction.version."""
     if version >= EPOCH_BUMP_SINCE:
-        return _prepare(old, State.PREPARE_ABORT, version, now_ms, new_id)
+        return _prepare(old, TransactionState.PREPARE_ABORT, version, now_ms, new_id)
     epoch = min(old.producer_epoch + 1, _EPOCH_MAX)
     fenced = old._replace(producer_epoch=epoch, last_producer_epoch=-1)
-    return _prepare(fenced, State.PREPARE_ABORT, 0, now_ms, new_id)
+    return _prepare(fenced, TransactionState.PREPARE_ABORT, 0, now_ms, new_id)
 
 
 def add_partitions(
@@ -85,11 +85,11 @@ def add_partitions(
     if old.is_ending:
         raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
     _check_producer(old, producer)
-    is_open = old.state is State.ONGOING
+    is_open = old.state is TransactionState.ONGOING
     if is_open and partitions <= old.partitions:
         return None
     return old._replace(
-        state=State.ONGOING,
+        state=TransactionState.ONGOING,
         partitions=old.partitions | partitions,
         start_ms=old.start_ms if is_open else now_ms,
         update_ms=now_ms,
@@ -126,7 +126,7 @@ def end(
     _check_producer(old, producer)
     if old.is_ending:
         raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
-    if old.state is State.ONGOING:
+    if old.state is TransactionState.ONGOING:
         return _prepare(old, _outcome(is_commit), 0, now_ms, new_id)
     _check_repeated(old, is_commit)
     return None
@@ -147,7 +147,7 @@ def _end_with_bump(
         raise KafkaError(errors.INVALID_PRODUCER_ID_MAPPING)
     if producer.epoch != old.producer_epoch and not (is_repeated and old.state in _COMPLETE):
         raise KafkaError(errors.PRODUCER_FENCED)
-    if old.state is State.ONGOING:
+    if old.state is TransactionState.ONGOING:
         return _prepare(old, _outcome(is_commit), client_version, now_ms, new_id)
     if is_repeated:
         _check_repeated(old, is_commit)
@@ -155,15 +155,15 @@ def _end_with_bump(
     if is_commit:
         raise KafkaError(errors.INVALID_TXN_STATE)
     # The producer may have begun a transaction that has not reached the coordinator. The new epoch fences its writes.
-    return _prepare(old._replace(start_ms=now_ms), State.PREPARE_ABORT, client_version, now_ms, new_id)
+    return _prepare(old._replace(start_ms=now_ms), TransactionState.PREPARE_ABORT, client_version, now_ms, new_id)
 
 
-def _outcome(is_commit: bool) -> State:
-    return State.PREPARE_COMMIT if is_commit else State.PREPARE_ABORT
+def _outcome(is_commit: bool) -> TransactionState:
+    return TransactionState.PREPARE_COMMIT if is_commit else TransactionState.PREPARE_ABORT
 
 
 def _check_repeated(old: Transaction, is_commit: bool) -> None:
-    if old.state is not (State.COMPLETE_COMMIT if is_commit else State.COMPLETE_ABORT):
+    if old.state is not (TransactionState.COMPLETE_COMMIT if is_commit else TransactionState.COMPLETE_ABORT):
         raise KafkaError(errors.INVALID_TXN_STATE)
 
 
@@ -174,7 +174,9 @@ def _is_repeated_end(old: Transaction, producer: ProducerEpoch) -> bool:
     return producer.id == old.previous_producer_id and producer.epoch == _EPOCH_MAX - 1 and old.producer_epoch == 0
 
 
-def _prepare(old: Transaction, state: State, version: int, now_ms: int, new_id: Callable[[], int]) -> Transaction:
+def _prepare(
+    old: Transaction, state: TransactionState, version: int, now_ms: int, new_id: Callable[[], int]
+) -> Transaction:
     new = old._replace(
         state=state,
         update_ms=now_ms,
@@ -194,7 +196,9 @@ def _prepare(old: Transaction, state: State, version: int, now_ms: int, new_id: 
 def complete(old: Transaction, now_ms: int) -> Transaction:
     """Move a transaction to CompleteCommit or CompleteAbort once all its markers are written."""
     new = old._replace(
-        state=State.COMPLETE_COMMIT if old.state is State.PREPARE_COMMIT else State.COMPLETE_ABORT,
+        state=TransactionState.COMPLETE_COMMIT
+        if old.state is TransactionState.PREPARE_COMMIT
+        else TransactionState.COMPLETE_ABORT,
         partitions=NO_PARTITIONS,
         update_ms=now_ms,
         previous_producer_id=old.producer_id,

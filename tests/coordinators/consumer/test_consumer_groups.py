@@ -7,16 +7,16 @@ import pytest
 from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.kproto import errors
 from klamm.kproto.formats import group_records as g
-from tests.coordinators.consumer.consumer_lab import SETTINGS, ConsumerLab
-from tests.coordinators.group_lab import result
+from tests.coordinators.consumer.consumer_harness import SETTINGS, ConsumerHarness
+from tests.coordinators.group_harness import result
 
 
 @pytest.fixture
-async def lab() -> ConsumerLab:
-    return ConsumerLab(t=6)
+async def lab() -> ConsumerHarness:
+    return ConsumerHarness(t=6)
 
 
-async def test_a_member_gets_all_partitions_and_leaves(lab: ConsumerLab) -> None:
+async def test_a_member_gets_all_partitions_and_leaves(lab: ConsumerHarness) -> None:
     member = lab.consumer("a").join()
     assert (member.epoch, member.owned, member.answer.heartbeat_interval_ms) == (2, {"t": [0, 1, 2, 3, 4, 5]}, 5000)
     assert member.send(2) == 0
@@ -28,7 +28,7 @@ async def test_a_member_gets_all_partitions_and_leaves(lab: ConsumerLab) -> None
     assert (described.group_state, described.group_epoch, described.members) == ("Empty", 3, [])
 
 
-async def test_records_are_those_of_kafka(lab: ConsumerLab) -> None:
+async def test_records_are_those_of_kafka(lab: ConsumerHarness) -> None:
     lab.consumer("a").join()
     assert [type(record.key) for record in lab.partition.records()] == [
         g.ConsumerGroupMemberMetadataKey,
@@ -39,7 +39,7 @@ async def test_records_are_those_of_kafka(lab: ConsumerLab) -> None:
     ]
 
 
-async def test_partitions_move_after_their_owner_has_given_them_up(lab: ConsumerLab) -> None:
+async def test_partitions_move_after_their_owner_has_given_them_up(lab: ConsumerHarness) -> None:
     first = lab.consumer("a").join()
     second = lab.consumer("b").join()
     assert second.owned == {}, "they still belong to the first member"
@@ -55,7 +55,7 @@ async def test_partitions_move_after_their_owner_has_given_them_up(lab: Consumer
     assert lab.described().group_state == "Stable"
 
 
-async def test_a_member_that_keeps_partitions_is_removed(lab: ConsumerLab) -> None:
+async def test_a_member_that_keeps_partitions_is_removed(lab: ConsumerHarness) -> None:
     lab.consumer("a", rebalance_timeout_ms=10000).join()
     second = lab.consumer("b").join()
     first = lab.consumer("a")
@@ -69,7 +69,7 @@ async def test_a_member_that_keeps_partitions_is_removed(lab: ConsumerLab) -> No
     assert first.send(2) == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_a_member_without_heartbeats_is_removed(lab: ConsumerLab) -> None:
+async def test_a_member_without_heartbeats_is_removed(lab: ConsumerHarness) -> None:
     first, second = lab.consumer("a").join(), lab.consumer("b").join()
     lab.settle(first, second)
     lab.advance(40000)
@@ -78,7 +78,7 @@ async def test_a_member_without_heartbeats_is_removed(lab: ConsumerLab) -> None:
     assert second.beat() == 0 and len(second.owned["t"]) == 6
 
 
-async def test_a_removal_that_the_log_refuses_is_tried_again(lab: ConsumerLab) -> None:
+async def test_a_removal_that_the_log_refuses_is_tried_again(lab: ConsumerHarness) -> None:
     lab.consumer("a").join()
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
     lab.advance(46000)
@@ -88,7 +88,7 @@ async def test_a_removal_that_the_log_refuses_is_tried_again(lab: ConsumerLab) -
     assert lab.described().members == []
 
 
-async def test_fencing(lab: ConsumerLab) -> None:
+async def test_fencing(lab: ConsumerHarness) -> None:
     member = lab.consumer("a").join()
     assert member.send(3) == errors.FENCED_MEMBER_EPOCH
     assert "greater member epoch (3)" in member.message
@@ -98,7 +98,7 @@ async def test_fencing(lab: ConsumerLab) -> None:
     assert lab.consumer("x", group="none").leave() == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_the_previous_epoch_is_accepted_if_a_response_was_lost(lab: ConsumerLab) -> None:
+async def test_the_previous_epoch_is_accepted_if_a_response_was_lost(lab: ConsumerHarness) -> None:
     first, second = lab.consumer("a").join(), lab.consumer("b").join()
     first.beat()
     lost = first.epoch
@@ -109,7 +109,7 @@ async def test_the_previous_epoch_is_accepted_if_a_response_was_lost(lab: Consum
     assert second.beat() == 0
 
 
-async def test_a_static_member_comes_back_to_its_partitions(lab: ConsumerLab) -> None:
+async def test_a_static_member_comes_back_to_its_partitions(lab: ConsumerHarness) -> None:
     first = lab.consumer("a", instance_id="one").join()
     second = lab.consumer("b", instance_id="two").join()
     lab.settle(first, second)
@@ -124,7 +124,7 @@ async def test_a_static_member_comes_back_to_its_partitions(lab: ConsumerLab) ->
     assert lab.consumer("d", instance_id="three").send(1) == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_a_static_member_that_stays_away_loses_its_partitions(lab: ConsumerLab) -> None:
+async def test_a_static_member_that_stays_away_loses_its_partitions(lab: ConsumerHarness) -> None:
     first = lab.consumer("a").join()
     second = lab.consumer("b", instance_id="two").join()
     lab.settle(first, second)
@@ -136,7 +136,7 @@ async def test_a_static_member_that_stays_away_loses_its_partitions(lab: Consume
 
 
 @pytest.mark.parametrize("protocol_version", [0, 1])
-async def test_member_ids(lab: ConsumerLab, protocol_version: int) -> None:
+async def test_member_ids(lab: ConsumerHarness, protocol_version: int) -> None:
     member = lab.consumer("", version=protocol_version)
     if protocol_version:
         assert member.ask_join() == errors.INVALID_REQUEST
@@ -155,26 +155,26 @@ async def test_member_ids(lab: ConsumerLab, protocol_version: int) -> None:
         ({"instance_id": ""}, "InstanceId can't be empty."),
     ],
 )
-async def test_invalid_joins(lab: ConsumerLab, fields: dict[str, object], message: str) -> None:
+async def test_invalid_joins(lab: ConsumerHarness, fields: dict[str, object], message: str) -> None:
     member = lab.consumer("a", **fields)
     assert member.ask_join() == errors.INVALID_REQUEST
     assert member.message.startswith(message)
 
 
-async def test_an_unknown_assignor(lab: ConsumerLab) -> None:
+async def test_an_unknown_assignor(lab: ConsumerHarness) -> None:
     member = lab.consumer("a", server_assignor="sticky")
     assert member.ask_join() == errors.UNSUPPORTED_ASSIGNOR
     assert member.message == "ServerAssignor sticky is not supported. Supported assignors: uniform, range."
 
 
-async def test_the_assignor_that_most_members_prefer(lab: ConsumerLab) -> None:
+async def test_the_assignor_that_most_members_prefer(lab: ConsumerHarness) -> None:
     lab.consumer("a", server_assignor="range").join()
     assert lab.described().assignor_name == "range"
     lab.consumer("b").join().leave()
     assert lab.described().assignor_name == "range"
 
 
-async def test_a_tie_between_assignors_does_not_raise_the_epoch(lab: ConsumerLab) -> None:
+async def test_a_tie_between_assignors_does_not_raise_the_epoch(lab: ConsumerHarness) -> None:
     members = [lab.consumer(name, server_assignor=name).join() for name in ("range", "uniform")]
     epoch = lab.described().group_epoch
     for member in members * 2:
@@ -183,13 +183,13 @@ async def test_a_tie_between_assignors_does_not_raise_the_epoch(lab: ConsumerLab
 
 
 async def test_the_size_of_a_group() -> None:
-    lab = ConsumerLab(SETTINGS._replace(consumer=ConsumerSettings(max_size=1)), t=1)
+    lab = ConsumerHarness(SETTINGS._replace(consumer=ConsumerSettings(max_size=1)), t=1)
     member = lab.consumer("a").join()
     assert lab.consumer("b").ask_join() == errors.GROUP_MAX_SIZE_REACHED
     assert member.ask_join() == 0
 
 
-async def test_topics_that_change(lab: ConsumerLab) -> None:
+async def test_topics_that_change(lab: ConsumerHarness) -> None:
     member = lab.consumer("a", subscribed_topic_names=["t", "later"]).join()
     lab.grow("t", 6, 8)
     assert member.beat() == 0 and len(member.owned["t"]) == 8
@@ -202,7 +202,7 @@ async def test_topics_that_change(lab: ConsumerLab) -> None:
     assert member.beat() == 0 and lab.described().group_epoch == epoch
 
 
-async def test_a_new_subscription(lab: ConsumerLab) -> None:
+async def test_a_new_subscription(lab: ConsumerHarness) -> None:
     lab.create("u", 2)
     member = lab.consumer("a").join()
     assert member.beat(subscribed_topic_names=["u"]) == 0
@@ -210,7 +210,7 @@ async def test_a_new_subscription(lab: ConsumerLab) -> None:
     assert member.beat() == 0 and member.owned == {"u": [0, 1]}
 
 
-async def test_assignments_wait_for_the_interval(lab: ConsumerLab) -> None:
+async def test_assignments_wait_for_the_interval(lab: ConsumerHarness) -> None:
     lab.values["consumer.assignment.interval.ms"] = 1000
     lab.restart()
     first = lab.consumer("a").join()
@@ -222,7 +222,7 @@ async def test_assignments_wait_for_the_interval(lab: ConsumerLab) -> None:
     assert (len(first.owned["t"]), len(second.owned["t"])) == (3, 3)
 
 
-async def test_groups_survive_a_restart(lab: ConsumerLab) -> None:
+async def test_groups_survive_a_restart(lab: ConsumerHarness) -> None:
     first, second = lab.consumer("a", instance_id="i").join(), lab.consumer("b").join()
     lab.settle(first, second)
     before = lab.described()
@@ -235,7 +235,7 @@ async def test_groups_survive_a_restart(lab: ConsumerLab) -> None:
     assert lab.described().group_state == "Empty"
 
 
-async def test_deletion(lab: ConsumerLab) -> None:
+async def test_deletion(lab: ConsumerHarness) -> None:
     member = lab.consumer("a").join()
     assert result(lab.coordinator.delete_groups(["g"]))[0].error_code == errors.NON_EMPTY_GROUP
     member.leave()
@@ -245,7 +245,7 @@ async def test_deletion(lab: ConsumerLab) -> None:
     assert lab.described().error_code == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_listings(lab: ConsumerLab) -> None:
+async def test_listings(lab: ConsumerHarness) -> None:
     lab.consumer("a").join()
     (listed,) = result(lab.coordinator.list_groups(["stable"], ["consumer"])).groups
     assert (listed.group_id, listed.protocol_type, listed.group_state) == ("g", "consumer", "Stable")
@@ -256,7 +256,7 @@ async def test_listings(lab: ConsumerLab) -> None:
     )
 
 
-async def test_an_empty_group_can_change_its_protocol(lab: ConsumerLab) -> None:
+async def test_an_empty_group_can_change_its_protocol(lab: ConsumerHarness) -> None:
     lab.commit("g", 5)
     lab.consumer("a").join().leave()
     assert lab.offsets("g") == {("t", 0): 5}

@@ -9,13 +9,13 @@ from klamm.coordinators.runtime.coordinator_record import Producer
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.runtime.steps import do_at_once
-from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
-from tests.coordinators.group_lab import result
+from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
+from tests.coordinators.group_harness import result
 
 
 @pytest.fixture
-async def lab() -> ConsumerLab:
-    return ConsumerLab(t=4, u=1)
+async def lab() -> ConsumerHarness:
+    return ConsumerHarness(t=4, u=1)
 
 
 def commit(member: Consumer, partition: int = 0, epoch: int | None = None, version: int = 9, topic: str = "t") -> int:
@@ -32,7 +32,7 @@ def commit(member: Consumer, partition: int = 0, epoch: int | None = None, versi
     )
 
 
-async def test_commits(lab: ConsumerLab) -> None:
+async def test_commits(lab: ConsumerHarness) -> None:
     member = lab.consumer("a").join()
     assert commit(member) == 0
     assert commit(member, topic="u") == 0, "in its epoch a member may commit what it wants"
@@ -44,7 +44,7 @@ async def test_commits(lab: ConsumerLab) -> None:
     assert lab.commit("g", 6) == 0
 
 
-async def test_an_earlier_epoch_is_valid_for_partitions_that_stayed(lab: ConsumerLab) -> None:
+async def test_an_earlier_epoch_is_valid_for_partitions_that_stayed(lab: ConsumerHarness) -> None:
     first, second = lab.consumer("a").join(), lab.consumer("b").join()
     lab.settle(first, second)
     stayed, moved = first.owned["t"][0], second.owned["t"][0]
@@ -53,7 +53,7 @@ async def test_an_earlier_epoch_is_valid_for_partitions_that_stayed(lab: Consume
     assert commit(second, moved, epoch=2) == errors.STALE_MEMBER_EPOCH
 
 
-async def test_commits_in_transactions(lab: ConsumerLab) -> None:
+async def test_commits_in_transactions(lab: ConsumerHarness) -> None:
     lab.consumer("a").join()
     row = OffsetCommitRequest.OffsetCommitRequestTopic
     partitions = [row.OffsetCommitRequestPartition(partition_index=0, committed_offset=5, committed_metadata="")]
@@ -73,7 +73,7 @@ async def test_commits_in_transactions(lab: ConsumerLab) -> None:
     assert commit("x", 2) == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_fetches(lab: ConsumerLab) -> None:
+async def test_fetches(lab: ConsumerHarness) -> None:
     member = lab.consumer("a").join()
     commit(member)
     for is_stable in (False, True):
@@ -84,7 +84,7 @@ async def test_fetches(lab: ConsumerLab) -> None:
         assert codes == [0, 0, errors.STALE_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.UNKNOWN_MEMBER_ID]
 
 
-async def test_offsets_of_topics_that_are_read_are_kept(lab: ConsumerLab) -> None:
+async def test_offsets_of_topics_that_are_read_are_kept(lab: ConsumerHarness) -> None:
     from klamm.kproto.messages.offset_delete import OffsetDeleteRequest as Request
 
     member = lab.consumer("a").join()

@@ -9,8 +9,8 @@ import pytest
 from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.kproto import errors
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
-from tests.coordinators.consumer.consumer_lab import SETTINGS, ConsumerLab
-from tests.coordinators.group_lab import Member, result, subscription
+from tests.coordinators.consumer.consumer_harness import SETTINGS, ConsumerHarness
+from tests.coordinators.group_harness import Member, result, subscription
 
 
 def assigned(*partitions: int) -> bytes:
@@ -27,7 +27,7 @@ def partitions(data: bytes) -> list[int]:
 class ClassicClient:
     """A classic consumer: it reports its partitions, and joins again when the coordinator requests it."""
 
-    def __init__(self, lab: ConsumerLab, instance: str | None = None) -> None:
+    def __init__(self, lab: ConsumerHarness, instance: str | None = None) -> None:
         self.member = Member(lab, instance=instance, protocols={"range": subscription("t")})
         self.owned: list[int] = []
 
@@ -57,11 +57,11 @@ class ClassicClient:
 
 
 @pytest.fixture
-async def lab() -> ConsumerLab:
-    return ConsumerLab(t=6)
+async def lab() -> ConsumerHarness:
+    return ConsumerHarness(t=6)
 
 
-def classic_group(lab: ConsumerLab, *clients: ClassicClient) -> None:
+def classic_group(lab: ConsumerHarness, *clients: ClassicClient) -> None:
     """A stable classic group in which the clients share the partitions."""
     for client in clients:
         client.member.join()
@@ -76,11 +76,11 @@ def classic_group(lab: ConsumerLab, *clients: ClassicClient) -> None:
         assert len(client.owned) == share
 
 
-def types(lab: ConsumerLab) -> dict[str, str]:
+def types(lab: ConsumerHarness) -> dict[str, str]:
     return {group.group_id: group.group_type for group in result(lab.coordinator.list_groups((), ())).groups}
 
 
-async def test_upgrade_member_by_member(lab: ConsumerLab) -> None:
+async def test_upgrade_member_by_member(lab: ConsumerHarness) -> None:
     old, older = ClassicClient(lab), ClassicClient(lab)
     classic_group(lab, old, older)
     assert lab.commit("g", 7, member_id=old.member.id, generation_id_or_member_epoch=old.member.generation) == 0
@@ -103,7 +103,7 @@ async def test_upgrade_member_by_member(lab: ConsumerLab) -> None:
     assert lab.offsets("g") == {("t", 0): 7}
 
 
-async def test_a_topic_that_is_named_for_each_partition(lab: ConsumerLab) -> None:
+async def test_a_topic_that_is_named_for_each_partition(lab: ConsumerHarness) -> None:
     old = ClassicClient(lab)
     old.member.join()
     lab.advance(0)
@@ -114,7 +114,7 @@ async def test_a_topic_that_is_named_for_each_partition(lab: ConsumerLab) -> Non
     assert lab.consumer("new").join().owned == {}, "the classic member still has all partitions"
 
 
-async def test_downgrade_when_the_last_consumer_leaves(lab: ConsumerLab) -> None:
+async def test_downgrade_when_the_last_consumer_leaves(lab: ConsumerHarness) -> None:
     new = lab.consumer("new").join()
     old = ClassicClient(lab)
     assert old.join() == 0
@@ -134,7 +134,7 @@ async def test_downgrade_when_the_last_consumer_leaves(lab: ConsumerLab) -> None
     assert len(old.owned) == 6
 
 
-async def test_a_static_member_changes_the_protocol_and_keeps_its_partitions(lab: ConsumerLab) -> None:
+async def test_a_static_member_changes_the_protocol_and_keeps_its_partitions(lab: ConsumerHarness) -> None:
     old = ClassicClient(lab, "i")
     classic_group(lab, old)
     new = lab.consumer("new", instance_id="i").join()
@@ -147,7 +147,7 @@ async def test_a_static_member_changes_the_protocol_and_keeps_its_partitions(lab
     assert back.beat() == 0
 
 
-async def test_restart_between(lab: ConsumerLab) -> None:
+async def test_restart_between(lab: ConsumerHarness) -> None:
     old = ClassicClient(lab)
     classic_group(lab, old)
     new = lab.consumer("new").join()
@@ -163,7 +163,7 @@ async def test_restart_between(lab: ConsumerLab) -> None:
     assert types(lab) == {"g": "classic"}
 
 
-async def test_a_classic_member_that_does_not_join_again(lab: ConsumerLab) -> None:
+async def test_a_classic_member_that_does_not_join_again(lab: ConsumerHarness) -> None:
     old = ClassicClient(lab)
     classic_group(lab, old)
     new = lab.consumer("new").join()
@@ -183,7 +183,9 @@ async def test_a_classic_member_that_does_not_join_again(lab: ConsumerLab) -> No
         (None, assigned(0)[:-4] + b"\0\0\0\1x", "an unsupported custom assignor is in use"),
     ],
 )
-async def test_groups_that_cannot_be_upgraded(lab: ConsumerLab, metadata: Any, assignment: bytes, reason: str) -> None:
+async def test_groups_that_cannot_be_upgraded(
+    lab: ConsumerHarness, metadata: Any, assignment: bytes, reason: str
+) -> None:
     member = lab.member(protocols={"range": metadata or subscription("t")})
     member.join()
     lab.advance(0)
@@ -195,7 +197,7 @@ async def test_groups_that_cannot_be_upgraded(lab: ConsumerLab, metadata: Any, a
     assert member.heartbeat() == 0, "it goes on"
 
 
-async def test_other_protocol_types(lab: ConsumerLab) -> None:
+async def test_other_protocol_types(lab: ConsumerHarness) -> None:
     connect = lab.member(protocol_type="connect")
     connect.join()
     lab.advance(0)
@@ -208,12 +210,12 @@ async def test_other_protocol_types(lab: ConsumerLab) -> None:
 
 async def test_without_migration() -> None:
     settings = ConsumerSettings(allows_upgrade=False, allows_downgrade=False)
-    lab = ConsumerLab(SETTINGS._replace(consumer=settings), t=1)
+    lab = ConsumerHarness(SETTINGS._replace(consumer=settings), t=1)
     lab.consumer("a").join()
     assert result(lab.member().ask_join()).error_code == errors.INCONSISTENT_GROUP_PROTOCOL
 
 
-async def test_a_classic_member_syncs_while_the_next_assignment_waits(lab: ConsumerLab) -> None:
+async def test_a_classic_member_syncs_while_the_next_assignment_waits(lab: ConsumerHarness) -> None:
     lab.values["consumer.assignment.interval.ms"] = 3000
     modern, classic = lab.consumer("new").join(), ClassicClient(lab)
     assert classic.join() == errors.NONE
@@ -223,7 +225,7 @@ async def test_a_classic_member_syncs_while_the_next_assignment_waits(lab: Consu
     assert classic.sync() == errors.REBALANCE_IN_PROGRESS
 
 
-async def test_a_refused_join_has_no_member_id(lab: ConsumerLab) -> None:
+async def test_a_refused_join_has_no_member_id(lab: ConsumerHarness) -> None:
     lab.consumer("new").join()
     classic = ClassicClient(lab, instance="i")
     assert classic.join() == errors.NONE
@@ -232,7 +234,7 @@ async def test_a_refused_join_has_no_member_id(lab: ConsumerLab) -> None:
     assert (refused.error_code, refused.member_id) == (errors.INCONSISTENT_GROUP_PROTOCOL, "")
 
 
-async def test_a_removed_member_leaves_no_deadline_behind(lab: ConsumerLab) -> None:
+async def test_a_removed_member_leaves_no_deadline_behind(lab: ConsumerHarness) -> None:
     lab.consumer("new").join()
     classic = ClassicClient(lab)
     classic.join()

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
-from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
+from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
 
 FENCED = (errors.FENCED_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.GROUP_ID_NOT_FOUND)
 TOPICS = (["t"], ["u"], ["t", "u"])
@@ -27,7 +27,7 @@ steps = st.lists(
 class Clients:
     """Five clients that may read what they own until they learn that they may not, or until their session ends."""
 
-    def __init__(self, lab: ConsumerLab) -> None:
+    def __init__(self, lab: ConsumerHarness) -> None:
         self.lab = lab
         self.clients: dict[int, Consumer] = {}
         self.lives = 0
@@ -104,7 +104,7 @@ class Clients:
 
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int, Any]]) -> None:
-    lab = ConsumerLab(t=5, u=3)
+    lab = ConsumerHarness(t=5, u=3)
     clients = Clients(lab)
     for name, number, topics in steps:
         getattr(clients, name)(number, topics)

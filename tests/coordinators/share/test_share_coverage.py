@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
-from tests.coordinators.share.share_group_lab import ShareGroupLab, Sharer
+from tests.coordinators.share.share_group_harness import ShareConsumer, ShareGroupHarness
 
 TOPICS = (("t",), ("t", "u"), ("u",))
 FENCED = (errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH, errors.GROUP_ID_NOT_FOUND)
@@ -29,9 +29,9 @@ steps = st.lists(
 class Members:
     """Five clients of one group, and what happens around them."""
 
-    def __init__(self, lab: ShareGroupLab) -> None:
+    def __init__(self, lab: ShareGroupHarness) -> None:
         self.lab = lab
-        self.members: dict[int, Sharer] = {}
+        self.members: dict[int, ShareConsumer] = {}
         self.lives = 0
 
     def join(self, number: int, topics: tuple[str, ...]) -> None:
@@ -109,7 +109,7 @@ class Members:
 
 @given(steps=steps)
 async def test_all_partitions_have_members(steps: list[tuple[str, int, Any]]) -> None:
-    lab = ShareGroupLab(t=3, u=2)
+    lab = ShareGroupHarness(t=3, u=2)
     members = Members(lab)
     for name, number, topics in steps:
         getattr(members, name)(number, topics)

@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from klamm.coordinators.groups.group_settings import GroupSettings, ShareSettings, group_settings
+from klamm.coordinators.groups.group_settings import GroupSettings, ShareGroupSettings, group_settings
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.server.config.broker_config import BrokerConfig
-from tests.coordinators.group_lab import result
-from tests.coordinators.share.share_group_lab import ShareGroupLab, Sharer
+from tests.coordinators.group_harness import result
+from tests.coordinators.share.share_group_harness import ShareConsumer, ShareGroupHarness
 
 
-def settle(*members: Sharer) -> list[dict[str, list[int]]]:
+def settle(*members: ShareConsumer) -> list[dict[str, list[int]]]:
     for _ in range(3):
         for member in members:
             assert member.beat() == 0, member.answer
@@ -22,7 +22,7 @@ def settle(*members: Sharer) -> list[dict[str, list[int]]]:
 
 
 async def test_a_member_gets_partitions_once_they_are_initialized() -> None:
-    lab = ShareGroupLab(t=3)
+    lab = ShareGroupHarness(t=3)
     lab.states.hold = True
     member = lab.sharer("a").join()
     assert (member.epoch, member.owned) == (2, {})
@@ -40,7 +40,7 @@ async def test_a_member_gets_partitions_once_they_are_initialized() -> None:
 
 
 async def test_members_share_partitions() -> None:
-    lab = ShareGroupLab(t=2)
+    lab = ShareGroupHarness(t=2)
     members = [lab.sharer(name).join() for name in "abcd"]
     owned = settle(*members)
     assert sorted(partition for each in owned for partition in each["t"]) == [0, 0, 1, 1]
@@ -49,7 +49,7 @@ async def test_members_share_partitions() -> None:
 
 
 async def test_a_refused_initialization_is_repeated() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
     member = lab.sharer("a").join()
     lab.states.code = 0
@@ -60,7 +60,7 @@ async def test_a_refused_initialization_is_repeated() -> None:
 @pytest.mark.settings("group.share.initialize.retry.interval.ms")
 async def test_an_initialization_without_a_response_is_repeated() -> None:
     overrides = {"group.share.initialize.retry.interval.ms": "20000"}
-    lab = ShareGroupLab(group_settings(BrokerConfig.load(overrides=overrides, environ={})), t=1)
+    lab = ShareGroupHarness(group_settings(BrokerConfig.load(overrides=overrides, environ={})), t=1)
     lab.states.hold = True
     member = lab.sharer("a").join()
     for _ in range(3):
@@ -78,7 +78,7 @@ async def test_an_initialization_without_a_response_is_repeated() -> None:
 
 
 async def test_new_and_deleted_topics() -> None:
-    lab = ShareGroupLab(t=1, u=2)
+    lab = ShareGroupHarness(t=1, u=2)
     member = lab.sharer("a", "t", "u").join()
     assert settle(member) == [{"t": [0], "u": [0, 1]}]
     lab.grow("t", 1, 3)
@@ -89,7 +89,7 @@ async def test_new_and_deleted_topics() -> None:
 
 
 async def test_the_assignment_interval() -> None:
-    lab = ShareGroupLab(t=2)
+    lab = ShareGroupHarness(t=2)
     lab.values["share.assignment.interval.ms"] = 1000
     first = lab.sharer("a").join()
     assert first.beat() == 0 and first.epoch == 2
@@ -102,7 +102,7 @@ async def test_the_assignment_interval() -> None:
 
 
 async def test_epochs_fence_members() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     member = lab.sharer("a").join()
     settle(member)
     assert member.epoch == 3
@@ -127,13 +127,13 @@ async def test_epochs_fence_members() -> None:
     ],
 )
 async def test_invalid_heartbeats(fields: dict[str, Any], message: str) -> None:
-    member = ShareGroupLab(t=1).sharer("a")
+    member = ShareGroupHarness(t=1).sharer("a")
     assert member.send(0, **{"subscribed_topic_names": ["t"], **fields}) == errors.INVALID_REQUEST
     assert member.answer.error_message == message
 
 
 async def test_the_session_ends_without_heartbeats() -> None:
-    lab = ShareGroupLab(t=2)
+    lab = ShareGroupHarness(t=2)
     silent, living = lab.sharer("a").join(), lab.sharer("b").join()
     lab.advance(44000)
     assert living.beat() == 0
@@ -143,7 +143,7 @@ async def test_the_session_ends_without_heartbeats() -> None:
 
 
 async def test_a_refused_removal_is_repeated() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.sharer("a").join()
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
     lab.advance(45000)
@@ -154,14 +154,14 @@ async def test_a_refused_removal_is_repeated() -> None:
 
 
 async def test_a_full_group() -> None:
-    lab = ShareGroupLab(GroupSettings(share=ShareSettings(max_size=1)), t=1)
+    lab = ShareGroupHarness(GroupSettings(share=ShareGroupSettings(max_size=1)), t=1)
     member = lab.sharer("a").join()
     assert lab.sharer("b").ask_join() == errors.GROUP_MAX_SIZE_REACHED
     assert member.join().beat() == 0
 
 
 async def test_members_go_on_after_a_restart() -> None:
-    lab = ShareGroupLab(t=4, u=1)
+    lab = ShareGroupHarness(t=4, u=1)
     members = [lab.sharer("a").join(), lab.sharer("b", "t", "u").join()]
     owned, before = settle(*members), lab.described()
     lab.restart()
@@ -172,14 +172,14 @@ async def test_members_go_on_after_a_restart() -> None:
 
 
 async def test_hidden_topics() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     settle(lab.sharer("a").join())
     lab.hidden.add("t")
     assert lab.described().error_code == errors.TOPIC_AUTHORIZATION_FAILED
 
 
 async def test_other_members_cannot_join() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.sharer("a").join()
     assert lab.consumer("b").ask_join() == errors.GROUP_ID_NOT_FOUND
     assert result(lab.member().ask_join()).error_code == errors.INCONSISTENT_GROUP_PROTOCOL
@@ -192,7 +192,7 @@ async def test_other_members_cannot_join() -> None:
 @pytest.mark.parametrize("is_initializing", [False, True])
 async def test_added_partitions_are_read_from_their_start(is_initializing: bool) -> None:
     """A topic that is new to the group starts at -1, which means share.auto.offset.reset."""
-    lab = ShareGroupLab(t=1, u=1)
+    lab = ShareGroupHarness(t=1, u=1)
     lab.states.hold = is_initializing
     member = lab.sharer("a").join()
     member.beat()
@@ -207,7 +207,7 @@ async def test_added_partitions_are_read_from_their_start(is_initializing: bool)
 
 
 async def test_the_message_for_an_old_epoch_names_the_previous_one() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     member = lab.sharer("a").join()
     member.beat()
     assert member.send(1) == errors.FENCED_MEMBER_EPOCH
@@ -216,7 +216,7 @@ async def test_the_message_for_an_old_epoch_names_the_previous_one() -> None:
 
 async def test_a_repeated_initialization_has_the_same_start_offsets() -> None:
     """Otherwise a group that starts with the latest records would get all old ones."""
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.states.hold = True
     member = lab.sharer("a").join()
     lab.grow("t", 1, 2)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from klamm.kproto import errors
-from tests.coordinators.share.share_group_lab import ShareGroupLab
+from tests.coordinators.share.share_group_harness import ShareGroupHarness
 
 DAY_MS = 86_400_000
 
@@ -13,7 +13,7 @@ def codes(response: object) -> list[int]:
 
 
 async def test_offsets_of_a_new_group() -> None:
-    lab = ShareGroupLab(t=3)
+    lab = ShareGroupHarness(t=3)
     assert codes(lab.alter("g", "t", p0=5, p7=1)) == [errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION]
     assert lab.initialized() == {"t": [0]}
     (row,) = lab.states.requests[0].topics[0].partitions
@@ -23,14 +23,14 @@ async def test_offsets_of_a_new_group() -> None:
 
 
 async def test_offsets_that_the_share_coordinator_refuses() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.states.code = errors.FENCED_STATE_EPOCH
     assert codes(lab.alter("g", "t", p0=5)) == [errors.FENCED_STATE_EPOCH]
     assert lab.initialized() == {}
 
 
 async def test_members_keep_offsets_from_changes() -> None:
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     member = lab.sharer("a").join()
     assert lab.alter("g", "t", p0=5).error_code == errors.NON_EMPTY_GROUP
     assert lab.delete_offsets("g", "t").error_code == errors.NON_EMPTY_GROUP
@@ -41,7 +41,7 @@ async def test_members_keep_offsets_from_changes() -> None:
 
 
 async def test_a_failed_deletion_can_be_repeated() -> None:
-    lab = ShareGroupLab(t=2)
+    lab = ShareGroupHarness(t=2)
     lab.alter("g", "t", p0=5, p1=6)
     lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
     for _ in range(2):
@@ -55,7 +55,7 @@ async def test_a_failed_deletion_can_be_repeated() -> None:
 
 
 async def test_the_state_is_deleted_before_the_group() -> None:
-    lab = ShareGroupLab(t=2)
+    lab = ShareGroupHarness(t=2)
     lab.sharer("a").join().leave()
     lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
     assert lab.delete_group() == errors.COORDINATOR_NOT_AVAILABLE
@@ -70,7 +70,7 @@ async def test_the_state_is_deleted_before_the_group() -> None:
 
 async def test_an_empty_group_stays() -> None:
     """Those of other types are deleted with their last offset."""
-    lab = ShareGroupLab(t=1)
+    lab = ShareGroupHarness(t=1)
     lab.alter("g", "t", p0=5)
     lab.advance(8 * DAY_MS)
     assert lab.initialized() == {"t": [0]}

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
-from tests.coordinators.streams.streams_lab import StreamsLab, Thread, changelog, part, topology
+from tests.coordinators.streams.streams_harness import StreamsHarness, StreamThread, changelog, part, topology
 
 FENCED = (errors.FENCED_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.GROUP_ID_NOT_FOUND)
 APPLICATION = topology(part("0", "t", state_changelog_topics=[changelog("store")]), part("1", "u"))
@@ -29,9 +29,9 @@ steps = st.lists(
 class Processes:
     """Three processes with two threads each. A thread runs its tasks until it learns that it may not."""
 
-    def __init__(self, lab: StreamsLab) -> None:
+    def __init__(self, lab: StreamsHarness) -> None:
         self.lab = lab
-        self.threads: dict[int, Thread] = {}
+        self.threads: dict[int, StreamThread] = {}
         self.lives = 0
 
     def step(self, name: str, number: int) -> None:
@@ -100,7 +100,7 @@ class Processes:
 
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int]]) -> None:
-    lab = StreamsLab(t=5, u=3, store=5)
+    lab = StreamsHarness(t=5, u=3, store=5)
     processes = Processes(lab)
     for name, number in steps:
         processes.step(name, number)

@@ -11,14 +11,14 @@ from klamm.kproto.formats import streams_group_records as s
 from klamm.kproto.formats.metadata_records import TopicRecord
 from klamm.kproto.messages.delete_groups import DeleteGroupsResponse
 from klamm.kproto.messages.streams_group_heartbeat import Endpoint, KeyValue, TaskIds
-from tests.coordinators.group_lab import result
-from tests.coordinators.streams.streams_lab import StreamsLab, changelog, part, topology
+from tests.coordinators.group_harness import result
+from tests.coordinators.streams.streams_harness import StreamsHarness, changelog, part, topology
 
 MISSING_SOURCES, MISSING_INTERNAL, SHUTDOWN = 1, 3, 4
 
 
 def test_members_share_the_tasks() -> None:
-    lab = StreamsLab(t=4)
+    lab = StreamsHarness(t=4)
     one, two = lab.thread("a").join(), lab.thread("b").join()
     assert one.active == {"0": [0, 1, 2, 3]}
     assert two.active == {}
@@ -33,7 +33,7 @@ def test_members_share_the_tasks() -> None:
 
 def test_a_task_has_one_owner_at_any_time() -> None:
     """A member that does not give up its tasks keeps others from getting them."""
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     slow, other = lab.thread("a").join(), lab.thread("b").join()
     had = slow.rows()
     assert slow.beat(**had) == 0
@@ -47,7 +47,7 @@ def test_a_task_has_one_owner_at_any_time() -> None:
 
 def test_lost_responses_are_repeated() -> None:
     """Whether the member would have got another epoch with its tasks or not."""
-    lab = StreamsLab(GroupSettings(streams=StreamsSettings(repeats_tasks=True)), t=4)
+    lab = StreamsHarness(GroupSettings(streams=StreamsSettings(repeats_tasks=True)), t=4)
     one, two = lab.thread("a").join(), lab.thread("b").join()
     assert one.beat() == one.beat() == 0
     for partitions in ([2, 3], [0, 1, 2, 3]):
@@ -63,7 +63,7 @@ def test_lost_responses_are_repeated() -> None:
 
 
 def test_a_member_that_keeps_its_tasks_is_removed() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     slow, other = lab.thread("a", rebalance_timeout_ms=10000).join(), lab.thread("b").join()
     had = slow.rows()
     for _ in range(3):
@@ -76,7 +76,7 @@ def test_a_member_that_keeps_its_tasks_is_removed() -> None:
 
 
 def test_sessions_end() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     silent, other = lab.thread("a").join(), lab.thread("b").join()
     lab.clock.advance(30000)
     lab.run(other)
@@ -87,7 +87,7 @@ def test_sessions_end() -> None:
 
 
 def test_another_coordinator_continues() -> None:
-    lab = StreamsLab(t=4)
+    lab = StreamsHarness(t=4)
     lab.values["streams.num.standby.replicas"] = 1
     stateful = topology(part("0", "t", state_changelog_topics=[changelog("c", cleanup_policy="compact")]), epoch=3)
     lab.create("c", 4)
@@ -107,7 +107,7 @@ def test_another_coordinator_continues() -> None:
 
 
 def test_a_member_that_must_give_up_tasks_is_loaded_so() -> None:
-    lab = StreamsLab(t=4)
+    lab = StreamsHarness(t=4)
     one, two = lab.thread("a").join(), lab.thread("b").join()
     one.beat()
     lab.restart()
@@ -118,7 +118,7 @@ def test_a_member_that_must_give_up_tasks_is_loaded_so() -> None:
 
 
 def test_internal_topics_are_requested_until_they_exist() -> None:
-    lab = StreamsLab(t=3)
+    lab = StreamsHarness(t=3)
     store, between = changelog("store", cleanup_policy="compact"), changelog("between")
     member = lab.thread(
         "a",
@@ -142,7 +142,7 @@ def test_internal_topics_are_requested_until_they_exist() -> None:
 
 
 def test_tasks_follow_the_partitions_of_a_topic() -> None:
-    lab = StreamsLab(t=1)
+    lab = StreamsHarness(t=1)
     member = lab.thread("a").join()
     lab.grow("t", 1, 3)
     lab.run(member)
@@ -153,7 +153,7 @@ def test_tasks_follow_the_partitions_of_a_topic() -> None:
 
 
 def test_a_standby_becomes_active_without_a_break() -> None:
-    lab = StreamsLab(t=2, c=2)
+    lab = StreamsHarness(t=2, c=2)
     lab.values["streams.num.standby.replicas"] = 1
     stateful = topology(part("0", "t", state_changelog_topics=[changelog("c")]))
     one, two = lab.thread("a", stateful).join(), lab.thread("b", stateful).join()
@@ -165,7 +165,7 @@ def test_a_standby_becomes_active_without_a_break() -> None:
 
 
 def test_members_of_a_process_are_no_standbys_of_each_other() -> None:
-    lab = StreamsLab(t=4, c=4)
+    lab = StreamsHarness(t=4, c=4)
     lab.values["streams.num.standby.replicas"] = 1
     stateful = topology(part("0", "t", state_changelog_topics=[changelog("c")]))
     threads = [lab.thread(name, stateful, process_id="p").join() for name in ("a", "b")]
@@ -178,7 +178,7 @@ def test_members_of_a_process_are_no_standbys_of_each_other() -> None:
 
 
 def test_a_shutdown_is_passed_on_to_all_members() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     one, two = lab.thread("a").join(), lab.thread("b").join()
     assert one.beat(shutdown_application=True) == 0
     assert two.beat() == 0
@@ -189,7 +189,7 @@ def test_a_shutdown_is_passed_on_to_all_members() -> None:
 
 def test_the_log_refuses_a_heartbeat() -> None:
     """The next one makes up for it."""
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     one = lab.thread("a").join()
     two = lab.thread("b")
     lab.partition.refuse = errors.NOT_LEADER_OR_FOLLOWER
@@ -203,7 +203,7 @@ def test_the_log_refuses_a_heartbeat() -> None:
 
 
 def test_deleted_groups_leave_nothing() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     member = lab.thread("a").join()
     assert _delete(lab) == errors.NON_EMPTY_GROUP
     assert member.leave() == 0
@@ -215,14 +215,14 @@ def test_deleted_groups_leave_nothing() -> None:
     assert lab.group().error_code == errors.GROUP_ID_NOT_FOUND
 
 
-def _delete(lab: StreamsLab) -> int:
+def _delete(lab: StreamsHarness) -> int:
     (deleted,) = result(lab.coordinator.delete_groups(["g"]))
     assert isinstance(deleted, DeleteGroupsResponse.DeletableGroupResult)
     return deleted.error_code
 
 
 def test_the_size_of_a_group() -> None:
-    lab = StreamsLab(GroupSettings(streams=StreamsSettings(max_size=1)), t=1)
+    lab = StreamsHarness(GroupSettings(streams=StreamsSettings(max_size=1)), t=1)
     lab.thread("a").join()
     other = lab.thread("b")
     assert other.ask_join() == errors.GROUP_MAX_SIZE_REACHED
@@ -245,7 +245,7 @@ def test_the_size_of_a_group() -> None:
     ],
 )
 def test_invalid_topologies(of: object, message: str) -> None:
-    lab = StreamsLab(t=1)
+    lab = StreamsHarness(t=1)
     member = lab.thread("a", of)  # type: ignore[arg-type]
     assert member.ask_join() == errors.STREAMS_INVALID_TOPOLOGY
     assert message in member.answer.error_message
@@ -254,7 +254,7 @@ def test_invalid_topologies(of: object, message: str) -> None:
 
 def test_a_state_of_a_later_release() -> None:
     """The member has to join again without tasks."""
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     member = lab.thread("a").join()
     key = s.StreamsGroupCurrentMemberAssignmentKey(group_id="g", member_id="a")
     value = next(record.value for record in reversed(lab.partition.records()) if record.key == key)
@@ -268,13 +268,13 @@ def test_a_state_of_a_later_release() -> None:
 
 
 def test_tasks_of_another_topology_are_refused() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     member = lab.thread("a").join()
     assert member.beat(active_tasks=[TaskIds(subtopology_id="1", partitions=[0])]) == errors.INVALID_REQUEST
 
 
 def test_other_topics_do_not_matter() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     member = lab.thread("a").join()
     epoch = member.epoch
     lab.change(TopicRecord(name="u", topic_id=b"u" * 16))
@@ -284,7 +284,7 @@ def test_other_topics_do_not_matter() -> None:
 
 @pytest.mark.parametrize("host", ["new", None])
 async def test_a_static_member_that_comes_back_has_only_its_new_endpoint(host: str | None) -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     first = lab.thread("a", instance_id="i", user_endpoint=Endpoint(host="old", port=1)).join()
     first.beat()
     epoch = first.answer.endpoint_information_epoch
@@ -305,7 +305,7 @@ async def test_a_static_member_that_comes_back_has_only_its_new_endpoint(host: s
     ],
 )
 async def test_which_changes_of_a_static_member_cause_an_assignment(fields: dict[str, object], rise: int) -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     first = lab.thread("a", instance_id="i", process_id="p").join()
     epoch = first.epoch
     first.leave(-2)
@@ -313,7 +313,7 @@ async def test_which_changes_of_a_static_member_cause_an_assignment(fields: dict
 
 
 async def test_the_first_member_that_requests_a_shutdown_is_named() -> None:
-    lab = StreamsLab(t=2)
+    lab = StreamsHarness(t=2)
     first, second = lab.thread("a").join(), lab.thread("b").join()
     first.beat(shutdown_application=True)
     second.beat(shutdown_application=True)

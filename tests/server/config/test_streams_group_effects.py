@@ -14,7 +14,7 @@ from klamm.kproto.messages.update_features import UpdateFeaturesRequest
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.layers import Layers, group_values
 from klamm.server.config.values import ConfigError
-from tests.coordinators.streams.streams_lab import SIMPLE, Topology, changelog, part, topology
+from tests.coordinators.streams.streams_harness import SIMPLE, Topology, changelog, part, topology
 from tests.server.config.quiet_world import World, run
 
 GROUP = 32

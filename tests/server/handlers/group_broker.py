@@ -25,7 +25,7 @@ from klamm.runtime.steps import Scheduler, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition, deletion
+from tests.coordinators.group_harness import FakePartition, deletion
 from tests.server.handlers.group_answers import Transcript
 
 PARTITIONS = 3

@@ -14,7 +14,7 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsRespo
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 from klamm.kproto.request import RequestContext
 from klamm.server.handlers import create_acls, delete_acls, describe_acls
-from tests.coordinators.group_lab import result
+from tests.coordinators.group_harness import result
 
 VERSIONS = [1, 2, 3]
 RULE = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3, "principal": "User:a", "host": "*",

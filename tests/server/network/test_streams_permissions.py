@@ -13,7 +13,7 @@ from klamm.kproto.messages.streams_group_describe import StreamsGroupDescribeReq
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from klamm.server.network.policies import Policies
 from klamm.server.security.permissions import Operation
-from tests.coordinators.streams.streams_lab import Topology, changelog, part, topology
+from tests.coordinators.streams.streams_harness import Topology, changelog, part, topology
 from tests.server.network.test_policies import Client, Rules, client
 
 __all__ = ["client"]

@@ -35,7 +35,7 @@ _NO_STATIC_MEMBERS: Final[dict[str, str]] = {}
 """An empty dict that all groups without static members share, to save memory. Never modified."""
 
 
-class Sessions(Protocol):
+class ClassicSessions(Protocol):
     """The interface through which a group restarts its members' session timers."""
 
     def keep_alive(self, changes: Changes, group: ClassicGroup, member: ClassicMember) -> None:
@@ -76,7 +76,7 @@ class ClassicGroup(Group):
         "static_members",
     )
 
-    def __init__(self, group_id: str, now_ms: int, sessions: Sessions) -> None:
+    def __init__(self, group_id: str, now_ms: int, sessions: ClassicSessions) -> None:
         super().__init__(group_id)
         self._sessions = sessions
         self.state = EMPTY

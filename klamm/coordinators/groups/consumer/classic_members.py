@@ -13,7 +13,12 @@ from klamm.coordinators.groups.classic.member_requests import sync_error
 from klamm.coordinators.groups.consumer import embedded_protocol as embedded
 from klamm.coordinators.groups.consumer import heartbeat_checks as checks
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
-from klamm.coordinators.groups.consumer.consumer_heartbeat import ShardParts, Update, advance, replace_member
+from klamm.coordinators.groups.consumer.consumer_heartbeat import (
+    ConsumerDependencies,
+    MemberUpdate,
+    advance,
+    replace_member,
+)
 from klamm.coordinators.groups.consumer.consumer_member import ClassicProtocol, ConsumerMember, MemberState
 from klamm.coordinators.groups.consumer.consumer_records import member_record
 from klamm.coordinators.groups.consumer.downgrade import Downgrade
@@ -37,7 +42,7 @@ _MEMBER_ID_REQUIRED_SINCE = 4  # JoinGroup (KIP-394)
 class ClassicMembers:
     """Handles classic-protocol requests to the consumer groups of one shard."""
 
-    def __init__(self, parts: ShardParts, downgrade: Downgrade) -> None:
+    def __init__(self, parts: ConsumerDependencies, downgrade: Downgrade) -> None:
         self._parts, self._downgrade = parts, downgrade
 
     # JoinGroup
@@ -115,7 +120,7 @@ class ClassicMembers:
         pattern_change = parts.patterns.change(changes, group, member, updated)
         has_new_topics = updated.topics != member.topics or pattern_change is not PatternChange.NONE
         owned = embedded.owned_partitions(subscription, parts.topics.image.topics)
-        update = Update(member, updated, has_new_topics, has_new_topics, owned)
+        update = MemberUpdate(member, updated, has_new_topics, has_new_topics, owned)
         group.forget_join(member_id)
         changes.cancel_timer(("classic join", group.group_id, member_id))
         times = parts.times.of(parts.topics.image, group.group_id)

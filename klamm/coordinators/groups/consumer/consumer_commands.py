@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.coordinators.groups.consumer.classic_members import ClassicMembers
 from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
-from klamm.coordinators.groups.consumer.consumer_heartbeat import ConsumerHeartbeat, ShardParts
+from klamm.coordinators.groups.consumer.consumer_heartbeat import ConsumerDependencies, ConsumerHeartbeat
 from klamm.coordinators.groups.consumer.downgrade import Downgrade
 from klamm.coordinators.groups.consumer.member_removal import MemberRemoval
 from klamm.coordinators.groups.consumer.pattern_refresh import PatternRefresh
@@ -35,7 +35,7 @@ class ConsumerCommands:
         downgrade = Downgrade(groups, shard.rebalances, topics, shard.settings, clock)
         removal = self._removal = MemberRemoval(groups, topics, downgrade, shard.events)
         patterns = PatternRefresh(groups, topics, settings, shard.runtime, shard.hidden_topics)
-        parts = ShardParts(groups, topics, settings, shard.times, removal, patterns, clock, shard.entropy)
+        parts = ConsumerDependencies(groups, topics, settings, shard.times, removal, patterns, clock, shard.entropy)
         self.members = ConsumerHeartbeat(parts, Upgrade(topics, settings, removal).replace)
         self.classic_members = ClassicMembers(parts, downgrade)
         self.description = ConsumerDescription(groups, topics, settings.assignors[0], shard.hidden_topics)

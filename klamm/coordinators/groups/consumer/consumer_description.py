@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
-from klamm.coordinators.groups.epoch_group import Description, HiddenTopics
+from klamm.coordinators.groups.epoch_group import GroupDescriber, HiddenTopics
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.kproto.messages.consumer_group_describe import Assignment, ConsumerGroupDescribeResponse, TopicPartitions
@@ -16,7 +16,7 @@ DescribedConsumerGroup: TypeAlias = ConsumerGroupDescribeResponse.DescribedGroup
 _CLASSIC, _CONSUMER = 0, 1
 
 
-class ConsumerDescription(Description[ConsumerGroup, DescribedConsumerGroup]):
+class ConsumerDescription(GroupDescriber[ConsumerGroup, DescribedConsumerGroup]):
     kind, row = ConsumerGroup, DescribedConsumerGroup
 
     def __init__(self, groups: Groups, topics: GroupTopics, default_assignor: str, hidden_topics: HiddenTopics) -> None:

@@ -12,7 +12,12 @@ from typing import Any
 from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.committing_group import CommittingGroup
 from klamm.coordinators.groups.consumer.consumer_member import NOTHING, ConsumerMember, Owned
-from klamm.coordinators.groups.consumer.consumer_records import described_by, group_record, group_tombstones, placed_by
+from klamm.coordinators.groups.consumer.consumer_records import (
+    group_record,
+    group_tombstones,
+    with_assignment,
+    with_metadata,
+)
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
 from klamm.coordinators.groups.group import CommitTopic
@@ -81,13 +86,13 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 
     def _apply_member(self, member_id: str, value: g.ConsumerGroupMemberMetadataValue | None) -> None:
         if value is not None:
-            self._replace(member_id, described_by(self._member(member_id), value))
+            self._replace(member_id, with_metadata(self._member(member_id), value))
         elif member_id in self.members:
             self._replace(member_id, None)
 
     def _apply_current(self, member_id: str, value: g.ConsumerGroupCurrentMemberAssignmentValue | None) -> None:
         if value is not None:
-            self._replace(member_id, placed_by(self._member(member_id), value))
+            self._replace(member_id, with_assignment(self._member(member_id), value))
         elif member_id in self.members:
             member = self.members[member_id]
             self._replace(member_id, member._replace(epoch=-1, previous_epoch=-1, assigned=NOTHING, revoking=NOTHING))

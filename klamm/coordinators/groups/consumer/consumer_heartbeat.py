@@ -15,12 +15,12 @@ from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import NOTHING, ConsumerMember, OwnedTopic
 from klamm.coordinators.groups.consumer.member_removal import MemberRemoval
 from klamm.coordinators.groups.consumer.pattern_refresh import PatternChange, PatternRefresh
-from klamm.coordinators.groups.consumer.reconciliation import Target, reconciled
+from klamm.coordinators.groups.consumer.reconciliation import TargetAssignment, reconciled
 from klamm.coordinators.groups.consumer.subscriptions import Subscriptions
 from klamm.coordinators.groups.consumer.target_assignment import compute_targets
 from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import Holder
-from klamm.coordinators.groups.group_settings import ConsumerSettings, GroupTimes, TimesByGroup
+from klamm.coordinators.groups.group_settings import ConsumerSettings, GroupConfigCache, GroupTimes
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import (
     JOINS,
@@ -57,13 +57,13 @@ def heartbeat_error(code: int, message: str | None = None) -> ConsumerGroupHeart
     )
 
 
-class ShardParts(NamedTuple):
+class ConsumerDependencies(NamedTuple):
     """The per-shard dependencies of the consumer group commands."""
 
     groups: Groups
     topics: GroupTopics
     settings: ConsumerSettings
-    times: TimesByGroup
+    times: GroupConfigCache
     removal: MemberRemoval
     patterns: PatternRefresh
     clock: Clock
@@ -73,7 +73,7 @@ class ShardParts(NamedTuple):
 class ConsumerHeartbeat:
     """Handles ConsumerGroupHeartbeat for one shard."""
 
-    def __init__(self, parts: ShardParts, replace_classic: ReplaceClassic) -> None:
+    def __init__(self, parts: ConsumerDependencies, replace_classic: ReplaceClassic) -> None:
         self._parts, self._replace_classic = parts, replace_classic
 
     def heartbeat(
@@ -147,14 +147,14 @@ class ConsumerHeartbeat:
                 group.group_id, "join", text, member_id=member_id, client_id=updated.client_id, epoch=group.epoch
             )
         times = parts.times.of(parts.topics.image, group.group_id)
-        if updated == member and _is_at_rest(group, member, parts.topics):
+        if updated == member and _is_up_to_date(group, member, parts.topics):
             reconciled_member = member
         else:
             if updated != member:
                 changes.records.append(records.member_record(group.group_id, updated))
             pattern_change = parts.patterns.change(changes, group, member, updated)
             has_new_topics = updated.topics != member.topics
-            update = Update(
+            update = MemberUpdate(
                 member,
                 updated,
                 needs_target=has_new_topics or pattern_change is PatternChange.RESOLVED,
@@ -199,7 +199,7 @@ class ConsumerHeartbeat:
         return replace_member(changes, group, known, member_id)
 
 
-class Update(NamedTuple):
+class MemberUpdate(NamedTuple):
     """A member before and after a request."""
 
     before: ConsumerMember
@@ -222,7 +222,7 @@ def replace_member(changes: Changes, group: ConsumerGroup, known: ConsumerMember
 
 
 def advance(
-    parts: ShardParts, changes: Changes, group: ConsumerGroup, update: Update, times: GroupTimes
+    parts: ConsumerDependencies, changes: Changes, group: ConsumerGroup, update: MemberUpdate, times: GroupTimes
 ) -> ConsumerMember:
     """Bump the group epoch and compute new targets if needed, then reconcile the member and return its new state."""
     before, after, topics = update.before, update.after, parts.topics
@@ -247,14 +247,14 @@ def advance(
         group.checked_topics(topics.image.topics, epoch)
         if group.has_old_topics:
             changes.records.append(records.old_topics_tombstone(group.group_id))
-    target = Target(group.target_epoch, group.target_of(after))
+    target = TargetAssignment(group.target_epoch, group.target_of(after))
     now_ms = parts.clock.time_ms()
     if group.may_assign(epoch, now_ms, times):
         targets = compute_targets(group, after, subscriptions, assignor, topics)
         for member_id, assignment in targets.changed.items():
             changes.records.append(records.target_record(group.group_id, member_id, assignment))
         changes.records.append(records.target_epoch_record(group.group_id, epoch, now_ms))
-        target = Target(epoch, targets.own)
+        target = TargetAssignment(epoch, targets.own)
     if not update.has_new_topics and after.is_reconciled_to(target.epoch):
         return after
     topic_ids = topics.ids(group.subscriptions.topics_of(after)).keys()
@@ -276,7 +276,7 @@ def advance(
     return moved
 
 
-def _is_at_rest(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopics) -> bool:
+def _is_up_to_date(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopics) -> bool:
     """Return whether `advance` can be skipped for an unchanged member."""
     return (
         group.epoch == group.target_epoch
@@ -285,7 +285,7 @@ def _is_at_rest(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopic
     )
 
 
-def _reason(update: Update) -> str:
+def _reason(update: MemberUpdate) -> str:
     """Describe why the group needs a new assignment, for the rebalance event."""
     before, after = update.before, update.after
     if not before.topics and not before.pattern:
@@ -294,7 +294,7 @@ def _reason(update: Update) -> str:
     return f"member {after.member_id} {change}"
 
 
-def _with_member(group: ConsumerGroup, update: Update) -> Subscriptions:
+def _with_member(group: ConsumerGroup, update: MemberUpdate) -> Subscriptions:
     """Return a copy of the group's subscriptions with the member's update applied."""
     before, after = update.before, update.after
     subscriptions = Subscriptions(group.subscriptions)

@@ -47,7 +47,7 @@ def member_record(group_id: str, member: ConsumerMember) -> CoordinatorRecord:
     return CoordinatorRecord(g.ConsumerGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value)
 
 
-def described_by(member: ConsumerMember, value: _MemberValue) -> ConsumerMember:
+def with_metadata(member: ConsumerMember, value: _MemberValue) -> ConsumerMember:
     """Return `member` updated with the contents of a member metadata record."""
     classic = value.classic_member_metadata
     return member._replace(
@@ -87,7 +87,7 @@ def _topic_partitions(owned: Owned) -> list[g.TopicPartitions]:
     ]
 
 
-def placed_by(member: ConsumerMember, value: g.ConsumerGroupCurrentMemberAssignmentValue) -> ConsumerMember:
+def with_assignment(member: ConsumerMember, value: g.ConsumerGroupCurrentMemberAssignmentValue) -> ConsumerMember:
     """Return `member` updated with the epoch and partitions of a current assignment record."""
     known = value.state in (MemberState.STABLE, MemberState.UNREVOKED, MemberState.UNRELEASED)
     return member._replace(

@@ -10,7 +10,7 @@ from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.groups.consumer.downgrade import Downgrade
 from klamm.coordinators.groups.consumer.subscriptions import Subscriptions
-from klamm.coordinators.groups.epoch_group import Sessions
+from klamm.coordinators.groups.epoch_group import MemberTimeouts
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_topics import GroupTopics
@@ -20,7 +20,7 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 _TIMERS: Final = ("rebalance", "classic join", "classic sync")
 
 
-class MemberRemoval(Sessions[ConsumerGroup]):
+class MemberRemoval(MemberTimeouts[ConsumerGroup]):
     """Tracks member deadlines and removes members, for one shard."""
 
     def __init__(self, groups: Groups, topics: GroupTopics, downgrade: Downgrade, events: GroupEvents) -> None:

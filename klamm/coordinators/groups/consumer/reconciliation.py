@@ -18,7 +18,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
 
-class Target(NamedTuple):
+class TargetAssignment(NamedTuple):
     """A member's target assignment, and the group epoch for which it was computed."""
 
     epoch: int
@@ -27,7 +27,7 @@ class Target(NamedTuple):
 
 def reconciled(
     member: ConsumerMember,
-    target: Target,
+    target: TargetAssignment,
     topic_ids: Set[bytes],
     owned: Sequence[OwnedTopic] | None,
     is_taken: Callable[[bytes, int], bool],
@@ -56,7 +56,7 @@ def reconciled(
 
 def _next(
     member: ConsumerMember,
-    target: Target,
+    target: TargetAssignment,
     topic_ids: Set[bytes],
     owned: Sequence[OwnedTopic] | None,
     is_taken: Callable[[bytes, int], bool],

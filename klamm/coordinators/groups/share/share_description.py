@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from klamm.coordinators.groups.epoch_group import Description
+from klamm.coordinators.groups.epoch_group import GroupDescriber
 from klamm.coordinators.groups.share.share_group import ShareGroup
 from klamm.coordinators.groups.share.share_member import ShareMember
 from klamm.kproto.messages.share_group_describe import Assignment, ShareGroupDescribeResponse, TopicPartitions
@@ -15,7 +15,7 @@ ASSIGNOR: Final = "simple"
 """The only share group assignor, as in Kafka."""
 
 
-class ShareDescription(Description[ShareGroup, DescribedShareGroup]):
+class ShareDescription(GroupDescriber[ShareGroup, DescribedShareGroup]):
     kind, row = ShareGroup, DescribedShareGroup
 
     def details(self, group: ShareGroup) -> tuple[dict[str, Any], set[str]]:

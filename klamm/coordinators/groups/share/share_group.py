@@ -13,11 +13,11 @@ from klamm.coordinators.groups.epoch_group import NO_TARGET, EpochGroup
 from klamm.coordinators.groups.share.share_member import NOTHING, ShareMember
 from klamm.coordinators.groups.share.share_partitions import SharePartitions
 from klamm.coordinators.groups.share.share_records import (
-    described_by,
     group_record,
     group_tombstones,
     partitions_of,
-    placed_by,
+    with_assignment,
+    with_metadata,
 )
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
@@ -52,11 +52,11 @@ class ShareGroup(EpochGroup[ShareMember]):
         match key:
             case s.ShareGroupMemberMetadataKey():
                 member = self.members.get(key.member_id, ShareMember(key.member_id))
-                self._replace(key.member_id, None if value is None else described_by(member, value))
+                self._replace(key.member_id, None if value is None else with_metadata(member, value))
             case s.ShareGroupCurrentMemberAssignmentKey():
                 member = self.members.get(key.member_id, ShareMember(key.member_id))
                 if value is not None:
-                    self._replace(key.member_id, placed_by(member, value))
+                    self._replace(key.member_id, with_assignment(member, value))
                 elif key.member_id in self.members:
                     self._replace(key.member_id, member._replace(epoch=-1, previous_epoch=-1, assigned=NOTHING))
             case s.ShareGroupTargetAssignmentMemberKey():

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from klamm.coordinators.groups.share.share_group import ShareGroup
-from klamm.coordinators.groups.share.share_heartbeat import Heartbeat, check_request, heartbeat_error
+from klamm.coordinators.groups.share.share_heartbeat import HeartbeatResult, check_request, heartbeat_error
 from klamm.coordinators.groups.share.share_offsets import Offsets, alter_error, delete_error, deleted
 from klamm.coordinators.groups.share.share_partitions import NO_PARTITIONS, ByTopic
 from klamm.coordinators.runtime.coordinator_record import Entry
@@ -87,7 +87,7 @@ class ShareGroups:
         except KafkaError as error:
             return heartbeat_error(error.code, error.message).response
 
-        def respond(beat: Heartbeat) -> ShareGroupHeartbeatResponse:
+        def respond(beat: HeartbeatResult) -> ShareGroupHeartbeatResponse:
             if beat.uninitialized:
                 self._initialize(request.group_id, self._starts(request.group_id, beat.uninitialized), beat.state_epoch)
             return beat.response

@@ -11,10 +11,10 @@ import logging
 from klamm.coordinators.groups.assignors.group_spec import Assignment, MemberSpec
 from klamm.coordinators.groups.assignors.java_order import member_order, name_order
 from klamm.coordinators.groups.assignors.simple_assignor import assign_shares
-from klamm.coordinators.groups.epoch_group import Sessions
+from klamm.coordinators.groups.epoch_group import MemberTimeouts
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_events import GroupEvents
-from klamm.coordinators.groups.group_settings import GroupTimes, ShareSettings, TimesByGroup
+from klamm.coordinators.groups.group_settings import GroupConfigCache, GroupTimes, ShareGroupSettings
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import JOINS, LEAVES, check_epoch, require
 from klamm.coordinators.groups.share import share_records as records
@@ -39,7 +39,7 @@ from klamm.tuples import NamedTuple
 log = logging.getLogger(__name__)
 
 
-class Heartbeat(NamedTuple):
+class HeartbeatResult(NamedTuple):
     """A heartbeat's result: the response, the start offsets to initialize, and the group epoch as state epoch."""
 
     response: ShareGroupHeartbeatResponse
@@ -47,8 +47,8 @@ class Heartbeat(NamedTuple):
     state_epoch: int = 0
 
 
-def heartbeat_error(code: int, message: str | None = None) -> Heartbeat:
-    return Heartbeat(
+def heartbeat_error(code: int, message: str | None = None) -> HeartbeatResult:
+    return HeartbeatResult(
         ShareGroupHeartbeatResponse(error_code=code, error_message=message, member_epoch=0, heartbeat_interval_ms=0)
     )
 
@@ -70,18 +70,20 @@ class ShareHeartbeat:
         self,
         groups: Groups,
         topics: GroupTopics,
-        settings: ShareSettings,
-        times: TimesByGroup,
+        settings: ShareGroupSettings,
+        times: GroupConfigCache,
         clock: Clock,
         events: GroupEvents,
     ) -> None:
         self._groups, self._topics, self._settings = groups, topics, settings
         self._times, self._clock, self._events = times, clock, events
-        self.sessions = Sessions(ShareGroup, groups, events, self._remove)
+        self.sessions = MemberTimeouts(ShareGroup, groups, events, self._remove)
         self._requested_ms: dict[str, dict[bytes, int]] = {}
         """Group id -> topic id -> when initialization was last requested from the share coordinator."""
 
-    def heartbeat(self, context: RequestContext, request: ShareGroupHeartbeatRequest) -> Decision[Heartbeat, Entry]:
+    def heartbeat(
+        self, context: RequestContext, request: ShareGroupHeartbeatRequest
+    ) -> Decision[HeartbeatResult, Entry]:
         changes = Changes()
         try:
             beat = self._leave if request.member_epoch == LEAVES else self._beat
@@ -100,12 +102,12 @@ class ShareHeartbeat:
 
     # Leaving
 
-    def _leave(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> Heartbeat:
+    def _leave(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> HeartbeatResult:
         group = ShareGroup.named(self._groups, request.group_id)
         self._remove(changes, group, group.member(request.member_id))
         log.info("member %s has left group %s", request.member_id, group.group_id)
         self._events.add(group.group_id, "leave", "", member_id=request.member_id, client_id=context.client_id or "")
-        return Heartbeat(
+        return HeartbeatResult(
             ShareGroupHeartbeatResponse(
                 error_code=errors.NONE,
                 member_id=request.member_id,
@@ -127,7 +129,7 @@ class ShareHeartbeat:
 
     # Joining and staying
 
-    def _beat(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> Heartbeat:
+    def _beat(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> HeartbeatResult:
         group, member_id = self._group(request), request.member_id
         member = self._member(group, request)
         names = request.subscribed_topic_names
@@ -156,7 +158,7 @@ class ShareHeartbeat:
                     for topic_id, partitions in placed.assigned.items()
                 ]
             )
-        return Heartbeat(response, self._begin_initializing(changes, group, member, updated), epoch)
+        return HeartbeatResult(response, self._begin_initializing(changes, group, member, updated), epoch)
 
     def _group(self, request: ShareGroupHeartbeatRequest) -> ShareGroup:
         group_id, size_max = request.group_id, self._settings.max_size

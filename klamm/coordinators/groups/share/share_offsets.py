@@ -40,7 +40,7 @@ NO_OFFSETS: Final[Offsets] = {}
 Change: TypeAlias = Callable[[SharePartitions], SharePartitions]
 
 
-class Altering(NamedTuple):
+class AlterOffsetsPlan(NamedTuple):
     """The offsets for the share coordinator to set, and the response to send if it succeeds."""
 
     response: AlterShareGroupOffsetsResponse
@@ -48,7 +48,7 @@ class Altering(NamedTuple):
     state_epoch: int = 0
 
 
-class Deleting(NamedTuple):
+class DeleteOffsetsPlan(NamedTuple):
     """The `partitions` whose state the share coordinator must delete, and a response for the rejected topics."""
 
     response: DeleteShareGroupOffsetsResponse
@@ -56,14 +56,14 @@ class Deleting(NamedTuple):
     names: Mapping[bytes, str] = {}
 
 
-def alter_error(code: int, message: str | None = None) -> Altering:
+def alter_error(code: int, message: str | None = None) -> AlterOffsetsPlan:
     message = errors.info(code).message if message is None else message
-    return Altering(AlterShareGroupOffsetsResponse(error_code=code, error_message=message, responses=[]))
+    return AlterOffsetsPlan(AlterShareGroupOffsetsResponse(error_code=code, error_message=message, responses=[]))
 
 
-def delete_error(code: int, message: str | None = None) -> Deleting:
+def delete_error(code: int, message: str | None = None) -> DeleteOffsetsPlan:
     message = errors.info(code).message if message is None else message
-    return Deleting(DeleteShareGroupOffsetsResponse(error_code=code, error_message=message, responses=[]))
+    return DeleteOffsetsPlan(DeleteShareGroupOffsetsResponse(error_code=code, error_message=message, responses=[]))
 
 
 def deleted(topic_name: str, topic_id: bytes, code: int = errors.NONE, message: str | None = None) -> DeletedTopic:
@@ -112,7 +112,7 @@ class ShareOffsets:
 
     # AlterShareGroupOffsets
 
-    def alter(self, request: AlterShareGroupOffsetsRequest) -> Decision[Altering, Entry]:
+    def alter(self, request: AlterShareGroupOffsetsRequest) -> Decision[AlterOffsetsPlan, Entry]:
         """Validate an AlterShareGroupOffsets and mark its partitions as initializing. A missing group is created."""
         group_id = request.group_id
         try:
@@ -134,11 +134,11 @@ class ShareOffsets:
         partitions = {topic_id: frozenset(starts) for topic_id, starts in offsets.items()}
         records = self._records(group, group.partitions.begin_initializing(partitions)) if partitions else []
         response = AlterShareGroupOffsetsResponse(error_code=errors.NONE, responses=list(topics.values()))
-        return Decision(Altering(response, offsets, group.epoch), records)
+        return Decision(AlterOffsetsPlan(response, offsets, group.epoch), records)
 
     # DeleteShareGroupOffsets
 
-    def begin_deleting(self, request: DeleteShareGroupOffsetsRequest) -> Decision[Deleting, Entry]:
+    def begin_deleting(self, request: DeleteShareGroupOffsetsRequest) -> Decision[DeleteOffsetsPlan, Entry]:
         """Validate a DeleteShareGroupOffsets and mark its topics as deleting. A failed deletion can be retried."""
         try:
             group = ShareGroup.named(self._groups, request.group_id)
@@ -161,7 +161,9 @@ class ShareOffsets:
             refused.append(deleted(requested.topic_name, ZERO_UUID, errors.UNKNOWN_TOPIC_OR_PARTITION, message))
         response = DeleteShareGroupOffsetsResponse(error_code=errors.NONE, responses=refused)
         names = {topic_id: self._image.by_id[topic_id].name for topic_id in partitions}
-        return Decision(Deleting(response, partitions, names), self._records(group, known.begin_deleting(partitions)))
+        return Decision(
+            DeleteOffsetsPlan(response, partitions, names), self._records(group, known.begin_deleting(partitions))
+        )
 
     def end_deleting(self, group_id: str, topic_ids: Iterable[bytes]) -> Decision[None, Entry]:
         """Record that the share coordinator has deleted the state of these topics."""

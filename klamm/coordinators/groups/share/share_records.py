@@ -36,7 +36,7 @@ def member_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
     return CoordinatorRecord(s.ShareGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value)
 
 
-def described_by(member: ShareMember, value: s.ShareGroupMemberMetadataValue) -> ShareMember:
+def with_metadata(member: ShareMember, value: s.ShareGroupMemberMetadataValue) -> ShareMember:
     """Return `member` updated with the contents of a member metadata record."""
     return member._replace(
         rack_id=value.rack_id,
@@ -62,7 +62,7 @@ def current_record(group_id: str, member: ShareMember) -> CoordinatorRecord:
     )
 
 
-def placed_by(member: ShareMember, value: s.ShareGroupCurrentMemberAssignmentValue) -> ShareMember:
+def with_assignment(member: ShareMember, value: s.ShareGroupCurrentMemberAssignmentValue) -> ShareMember:
     """Return `member` updated with the epoch and partitions of a current assignment record."""
     return member._replace(
         epoch=value.member_epoch,

@@ -21,7 +21,7 @@ MISSING_INTERNAL: Final = 3
 _NAMES_MAX: Final = 3
 
 
-class Problem(NamedTuple):
+class TopologyProblem(NamedTuple):
     """A status that explains why the application cannot run."""
 
     status: int
@@ -40,7 +40,7 @@ class ConfiguredTopology(NamedTuple):
     """Internal topic name -> its required partition count."""
     missing: tuple[TopicInfo, ...] = ()
     """Internal topics to create."""
-    problem: Problem | None = None
+    problem: TopologyProblem | None = None
 
     @property
     def is_ready(self) -> bool:
@@ -55,14 +55,16 @@ def configure(topology: Topology, topics: TopicsImage) -> ConfiguredTopology:
     """Match a topology against the topics. Raises STREAMS_INVALID_TOPOLOGY if no set of topics could satisfy it."""
     external = {topic for part in topology.parts.values() for topic in part.source_topics}
     if missing := sorted(external - topics.by_name.keys()):
-        return ConfiguredTopology(problem=Problem(MISSING_SOURCES, f"Source topics {_names(missing)} are missing."))
+        return ConfiguredTopology(
+            problem=TopologyProblem(MISSING_SOURCES, f"Source topics {_names(missing)} are missing.")
+        )
     counts = _Counts(topology, topics)
     try:
         counts.decide()
         internal = {topic.name: topic for part in topology.parts.values() for topic in _internal(part)}
         _check_existing(internal, counts.decided, topics)
     except _Unusable as error:
-        return ConfiguredTopology(problem=Problem(WRONG_PARTITIONS, str(error)))
+        return ConfiguredTopology(problem=TopologyProblem(WRONG_PARTITIONS, str(error)))
     task_counts = {name: max(counts.of(topic) for topic in sources(part)) for name, part in topology.parts.items()}
     to_create = tuple(
         _with_partitions(internal[name], counts.decided[name])
@@ -72,7 +74,7 @@ def configure(topology: Topology, topics: TopicsImage) -> ConfiguredTopology:
     problem = None
     if to_create:
         names = _names([topic.name for topic in to_create])
-        problem = Problem(MISSING_INTERNAL, f"Internal topics are missing: {names}")
+        problem = TopologyProblem(MISSING_INTERNAL, f"Internal topics are missing: {names}")
     return ConfiguredTopology(task_counts, {name: counts.decided[name] for name in internal}, to_create, problem)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypeAlias
 
-from klamm.coordinators.groups.epoch_group import Description
+from klamm.coordinators.groups.epoch_group import GroupDescriber
 from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets
 from klamm.coordinators.groups.streams.streams_member import StreamsMember
 from klamm.coordinators.groups.streams.tasks import Task, Tasks, TaskSet, by_subtopology
@@ -28,7 +28,7 @@ ASSIGNOR: Final = "sticky"
 _NO_OFFSETS: Final = TaskOffsets()
 
 
-class StreamsDescription(Description[StreamsGroup, DescribedStreamsGroup]):
+class StreamsDescription(GroupDescriber[StreamsGroup, DescribedStreamsGroup]):
     kind, row = StreamsGroup, DescribedStreamsGroup
     without_group = {}
     refusal = "The described group uses topics that the client is not authorized to describe."

@@ -11,12 +11,12 @@ from klamm.coordinators.groups.group import CommitTopic
 from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopology
 from klamm.coordinators.groups.streams.streams_member import NO_EPOCHS, StreamsMember
 from klamm.coordinators.groups.streams.streams_records import (
-    GroupFacts,
-    described_by,
-    facts_of,
+    StreamsGroupMetadata,
     group_record,
     group_tombstones,
-    placed_by,
+    metadata_of,
+    with_assignment,
+    with_metadata,
 )
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Task, TaskHolders, Tasks, task_set
 from klamm.coordinators.groups.streams.topology import Topology
@@ -44,7 +44,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
-        self.facts = GroupFacts()
+        self.metadata = StreamsGroupMetadata()
         self.topology: Topology | None = None
         self.targets: dict[str, Tasks] = {}
         self.static_members: dict[str, str] = {}
@@ -65,7 +65,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         match key:
             case s.StreamsGroupMemberMetadataKey():
                 if value is not None:
-                    self._replace(key.member_id, described_by(self._member(key.member_id), value))
+                    self._replace(key.member_id, with_metadata(self._member(key.member_id), value))
                 elif key.member_id in self.members:
                     self._replace(key.member_id, None)
             case s.StreamsGroupCurrentMemberAssignmentKey():
@@ -82,12 +82,12 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
             case s.StreamsGroupTopologyKey():
                 self.topology, self.configured = value and Topology(value), None
             case _:
-                self.epoch, self.facts = value.epoch, facts_of(value)
+                self.epoch, self.metadata = value.epoch, metadata_of(value)
                 self.metadata_hash = value.metadata_hash
 
     def _apply_current(self, member_id: str, value: s.StreamsGroupCurrentMemberAssignmentValue | None) -> None:
         if value is not None:
-            self._replace(member_id, placed_by(self._member(member_id), value))
+            self._replace(member_id, with_assignment(self._member(member_id), value))
         elif member_id in self.members:
             member = self.members[member_id]
             left = member._replace(epoch=-1, previous_epoch=-1, assigned=NO_TASKS, revoking=NO_TASKS, epochs=NO_EPOCHS)
@@ -152,7 +152,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
     def state_name(self) -> str:
         if not self.members:
             return "Empty"
-        if self.topology is None or self.topology.epoch != self.facts.validated_epoch:
+        if self.topology is None or self.topology.epoch != self.metadata.validated_epoch:
             return NOT_READY
         if self.epoch > self.target_epoch:
             return "Assigning"
@@ -174,7 +174,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         return next((member.epochs[name, partition] for name in readers if (name, partition) in member.epochs), None)
 
     def next_epoch(self) -> CoordinatorRecord:
-        return group_record(self.group_id, self.epoch + 1, self.facts)
+        return group_record(self.group_id, self.epoch + 1, self.metadata)
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return list(group_tombstones(self.group_id, self.members))

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 from functools import partial
 
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
-from klamm.coordinators.groups.epoch_group import Sessions
+from klamm.coordinators.groups.epoch_group import MemberTimeouts
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_events import GroupEvents
-from klamm.coordinators.groups.group_settings import StreamsSettings, StreamsValues, TimesByGroup
+from klamm.coordinators.groups.group_settings import GroupConfigCache, StreamsSettings, StreamsValues
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import (
     JOINS,
@@ -37,7 +37,7 @@ from klamm.coordinators.groups.streams.streams_response import (
     left,
     statuses,
 )
-from klamm.coordinators.groups.streams.task_reconciliation import Target, reconciled
+from klamm.coordinators.groups.streams.task_reconciliation import TargetTasks, reconciled
 from klamm.coordinators.groups.streams.task_targets import compute_targets
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Tasks
 from klamm.coordinators.groups.streams.topology import Topology, requested_topology
@@ -69,14 +69,14 @@ class StreamsHeartbeat:
         groups: Groups,
         topics: GroupTopics,
         settings: StreamsSettings,
-        times: TimesByGroup,
+        times: GroupConfigCache,
         clock: Clock,
         events: GroupEvents,
     ) -> None:
         self._groups, self._topics, self._settings, self._times = groups, topics, settings, times
         self._clock = clock
         self._events = events
-        self.sessions = Sessions(StreamsGroup, groups, events, self._remove)
+        self.sessions = MemberTimeouts(StreamsGroup, groups, events, self._remove)
         self._delayed: set[str] = set()
         """The groups that are in their initial rebalance delay."""
 
@@ -125,7 +125,7 @@ class StreamsHeartbeat:
         """Remove a member. Its tasks are reassigned on the next heartbeat of a remaining member."""
         group_id, epoch = group.group_id, group.epoch + 1
         changes.records += records.member_tombstones(group_id, member.member_id)
-        changes.records.append(records.group_record(group_id, epoch, group.facts))
+        changes.records.append(records.group_record(group_id, epoch, group.metadata))
         if len(group.members) == 1:
             # The next member need not wait for the assignment interval.
             changes.records.append(records.target_epoch_record(group_id, epoch, 0))
@@ -144,18 +144,20 @@ class StreamsHeartbeat:
             changes.records.append(records.member_record(group_id, updated))
         _report_offsets(group, request)
         values = self._times.of_streams(self._topics.image, group_id)
-        has_new_member = updated != member and (request.instance_id is None or _placing(updated) != _placing(member))
+        has_new_member = updated != member and (
+            request.instance_id is None or _assignment_inputs(updated) != _assignment_inputs(member)
+        )
         application, epoch = self._update_group(changes, group, request, owned, values, has_new_member)
         times = self._times.of(self._topics.image, group_id, "streams")
         if group.is_empty and values.initial_delay_ms and group_id not in self._delayed:
             self._delayed.add(group_id)
             changes.set_timer(("first tasks", group_id), values.initial_delay_ms, partial(self._end_delay, group_id))
         delay = ""
-        target = Target(group.target_epoch, group.target_of(updated))
+        target = TargetTasks(group.target_epoch, group.target_of(updated))
         if group_id in self._delayed:
-            target, delay = Target(group.target_epoch, NO_TASKS), "initial rebalance delay"
+            target, delay = TargetTasks(group.target_epoch, NO_TASKS), "initial rebalance delay"
         elif group.may_assign(epoch, self._clock.time_ms(), times):
-            target = Target(epoch, self._assign(changes, group, application, epoch, updated)[updated.member_id])
+            target = TargetTasks(epoch, self._assign(changes, group, application, epoch, updated)[updated.member_id])
         elif epoch > group.target_epoch:
             delay = "assignment interval"
         moved = self._reconcile(changes, group, updated, target, owned)
@@ -227,7 +229,7 @@ class StreamsHeartbeat:
             configured = group.configured = configure(topology, topics)
         if configured.is_ready:
             check_tasks(owned, configured)
-        known, epoch = group.facts, group.epoch
+        known, epoch = group.metadata, group.epoch
         facts = known._replace(
             metadata_hash=metadata_hash,
             validated_epoch=topology.epoch if configured.is_ready else -1,
@@ -269,7 +271,7 @@ class StreamsHeartbeat:
         return changes.decide(None)
 
     def _reconcile(
-        self, changes: Changes, group: StreamsGroup, member: StreamsMember, target: Target, owned: Tasks | None
+        self, changes: Changes, group: StreamsGroup, member: StreamsMember, target: TargetTasks, owned: Tasks | None
     ) -> StreamsMember:
         if member.is_reconciled_to(target.epoch):
             return member
@@ -306,7 +308,7 @@ def _replaced(changes: Changes, group: StreamsGroup, known: StreamsMember, membe
     return member
 
 
-def _placing(member: StreamsMember) -> tuple[object, ...]:
+def _assignment_inputs(member: StreamsMember) -> tuple[object, ...]:
     """Return the member fields that affect assignment. A static member's other changes trigger none (KAFKA-20169)."""
     return member.topology_epoch, member.rack_id, member.client_tags, member.process_id
 

@@ -15,7 +15,7 @@ from klamm.tuples import NamedTuple
 _CurrentTasks = s.StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
 
-class GroupFacts(NamedTuple):
+class StreamsGroupMetadata(NamedTuple):
     """The fields of a StreamsGroupMetadata record other than the group epoch."""
 
     metadata_hash: int = 0
@@ -28,7 +28,7 @@ class GroupFacts(NamedTuple):
     """Used by Kafka's topology description plugins (KIP-1331). klamm only preserves these two values."""
 
 
-def group_record(group_id: str, epoch: int, facts: GroupFacts) -> CoordinatorRecord:
+def group_record(group_id: str, epoch: int, facts: StreamsGroupMetadata) -> CoordinatorRecord:
     value = s.StreamsGroupMetadataValue(
         epoch=epoch,
         metadata_hash=facts.metadata_hash,
@@ -40,8 +40,8 @@ def group_record(group_id: str, epoch: int, facts: GroupFacts) -> CoordinatorRec
     return CoordinatorRecord(s.StreamsGroupMetadataKey(group_id=group_id), value)
 
 
-def facts_of(value: s.StreamsGroupMetadataValue) -> GroupFacts:
-    return GroupFacts(
+def metadata_of(value: s.StreamsGroupMetadataValue) -> StreamsGroupMetadata:
+    return StreamsGroupMetadata(
         value.metadata_hash,
         value.validated_topology_epoch,
         tuple((config.key, config.value) for config in value.last_assignment_configs or ()),
@@ -70,7 +70,7 @@ def member_record(group_id: str, member: StreamsMember) -> CoordinatorRecord:
     return CoordinatorRecord(s.StreamsGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value)
 
 
-def described_by(member: StreamsMember, value: s.StreamsGroupMemberMetadataValue) -> StreamsMember:
+def with_metadata(member: StreamsMember, value: s.StreamsGroupMemberMetadataValue) -> StreamsMember:
     """Return `member` updated with the contents of a member metadata record."""
     endpoint = value.user_endpoint
     return member._replace(
@@ -121,7 +121,7 @@ def _stored(rows: Iterable[TaskRow]) -> TaskSet:
     return shared_set(task_set(rows))
 
 
-def placed_by(member: StreamsMember, value: s.StreamsGroupCurrentMemberAssignmentValue) -> StreamsMember:
+def with_assignment(member: StreamsMember, value: s.StreamsGroupCurrentMemberAssignmentValue) -> StreamsMember:
     """Return `member` updated with the epoch and tasks of a current assignment record."""
     known = value.state in (MemberState.STABLE, MemberState.UNREVOKED, MemberState.UNRELEASED)
     epochs: dict[Task, int] = {}

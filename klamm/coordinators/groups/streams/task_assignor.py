@@ -43,7 +43,7 @@ def assign_tasks(group: TaskGroup) -> dict[str, Tasks]:
     return _Assignment(group).run()
 
 
-class _Share:
+class _Quota:
     """The per-member task quota. When a member reaches it, it is recomputed for the remaining tasks and members."""
 
     def __init__(self, tasks: int, members: int) -> None:
@@ -102,8 +102,8 @@ class _Assignment:
         members = group.members
         self._all = [(name, index) for name, count in group.counts.items() for index in range(count)]
         self._stateful = [task for task in self._all if task[0] in group.stateful]
-        self._active_share = _Share(len(self._all), len(members))
-        self._share = _Share(len(self._all) + len(self._stateful) * group.standbys, len(members))
+        self._active_share = _Quota(len(self._all), len(members))
+        self._share = _Quota(len(self._all) + len(self._stateful) * group.standbys, len(members))
         processes: dict[str, _Process] = {}
         for member_id, member in members.items():
             processes.setdefault(member.process_id, _Process()).counts[member_id] = 0
@@ -123,7 +123,7 @@ class _Assignment:
             for member_id, active in self._active.items()
         }
 
-    def _has_room(self, member_id: str | None, share: _Share) -> bool:
+    def _has_room(self, member_id: str | None, share: _Quota) -> bool:
         return member_id is not None and self._process_of[member_id].counts[member_id] < share.size
 
     # Active tasks

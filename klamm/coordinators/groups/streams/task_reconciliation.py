@@ -12,14 +12,14 @@ from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
 
-class Target(NamedTuple):
+class TargetTasks(NamedTuple):
     """A member's target tasks, and the group epoch for which they were computed."""
 
     epoch: int
     tasks: Tasks
 
 
-def reconciled(member: StreamsMember, target: Target, owned: Tasks | None, holders: TaskHolders) -> StreamsMember:
+def reconciled(member: StreamsMember, target: TargetTasks, owned: Tasks | None, holders: TaskHolders) -> StreamsMember:
     """Return the member's next state, or the unchanged member if it cannot make progress.
 
     `owned` are the tasks that the member reports. Raises FENCED_MEMBER_EPOCH if a newer release wrote a member state

@@ -12,8 +12,8 @@ from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatReque
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import Scheduler
-from tests.coordinators.consumer.consumer_lab import ConsumerLab
-from tests.coordinators.group_lab import result
+from tests.coordinators.consumer.consumer_harness import ConsumerHarness
+from tests.coordinators.group_harness import result
 
 AlteredTopic = AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic
 DeletedTopic = DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic
@@ -60,7 +60,7 @@ def _struct_of(cls: Any, name: str) -> Any:
     return next(field.struct for field in cls.__schema__.fields if field.name == name)
 
 
-class ShareGroupLab(ConsumerLab):
+class ShareGroupHarness(ConsumerHarness):
     """Topics are created with `create`; the assignment interval is 0 unless a test changes it."""
 
     def __init__(self, *settings: Any, **topics: int) -> None:
@@ -89,8 +89,8 @@ class ShareGroupLab(ConsumerLab):
         self.advance(1)
         return result(response)
 
-    def sharer(self, member_id: str, *topics: str, group: str = "g") -> Sharer:
-        return Sharer(self, member_id, topics or ("t",), group)
+    def sharer(self, member_id: str, *topics: str, group: str = "g") -> ShareConsumer:
+        return ShareConsumer(self, member_id, topics or ("t",), group)
 
     def described(self, group: str = "g") -> Any:
         return result(self.coordinator.describe_share_groups(self.context(77, 1), [group]))[0]
@@ -122,10 +122,10 @@ class ShareGroupLab(ConsumerLab):
         return {names[id].name: sorted(found) for id, found in self.coordinator.shares.initialized(group).items()}
 
 
-class Sharer:
+class ShareConsumer:
     """A member that keeps its epoch and partitions as a client does."""
 
-    def __init__(self, lab: ShareGroupLab, member_id: str, topics: tuple[str, ...], group: str) -> None:
+    def __init__(self, lab: ShareGroupHarness, member_id: str, topics: tuple[str, ...], group: str) -> None:
         self.lab, self.id, self.topics, self.group = lab, member_id, topics, group
         self.epoch = 0
         self.owned: dict[str, list[int]] = {}
@@ -147,7 +147,7 @@ class Sharer:
     def ask_join(self) -> int:
         return self.send(0, subscribed_topic_names=list(self.topics))
 
-    def join(self) -> Sharer:
+    def join(self) -> ShareConsumer:
         assert self.ask_join() == 0, self.answer
         return self
 

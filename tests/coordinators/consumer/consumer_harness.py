@@ -11,13 +11,13 @@ from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbea
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from tests.coordinators.group_lab import GroupLab, result
+from tests.coordinators.group_harness import GroupHarness, result
 
 OwnedTopic = ConsumerGroupHeartbeatRequest.TopicPartitions
 SETTINGS = GroupSettings(initial_rebalance_delay_ms=0)
 
 
-class ConsumerLab(GroupLab):
+class ConsumerHarness(GroupHarness):
     """Topics are created with `create`; the assignment interval is 0 unless a test changes it."""
 
     def __init__(self, settings: GroupSettings = SETTINGS, **topics: int) -> None:
@@ -91,7 +91,7 @@ class ConsumerLab(GroupLab):
 class Consumer:
     """Keeps its epoch and partitions as a client does, and gives up partitions at once."""
 
-    def __init__(self, lab: ConsumerLab, member_id: str, group: str = "g", version: int = 1, **fields: Any) -> None:
+    def __init__(self, lab: ConsumerHarness, member_id: str, group: str = "g", version: int = 1, **fields: Any) -> None:
         self.lab, self.id, self.group, self.version = lab, member_id, group, version
         self.instance = fields.pop("instance_id", None)
         self.fields = {"rebalance_timeout_ms": 60000, "subscribed_topic_names": ["t"], **fields}

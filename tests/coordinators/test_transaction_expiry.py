@@ -12,15 +12,15 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest
 from klamm.server.config.broker_config import BrokerConfig
-from tests.coordinators.group_lab import result
-from tests.coordinators.transaction_lab import TransactionLab
+from tests.coordinators.group_harness import result
+from tests.coordinators.transaction_harness import TransactionHarness
 
 DAY_MS = 86_400_000
 
 
-def lab_with(version: int = 2, **settings: Any) -> TransactionLab:
+def lab_with(version: int = 2, **settings: Any) -> TransactionHarness:
     overrides = {name.replace("_", "."): str(value) for name, value in settings.items()}
-    return TransactionLab(version, transaction_settings(BrokerConfig.load(overrides=overrides, environ={})))
+    return TransactionHarness(version, transaction_settings(BrokerConfig.load(overrides=overrides, environ={})))
 
 
 @pytest.mark.settings("transaction.abort.timed.out.transaction.cleanup.interval.ms")
@@ -94,7 +94,7 @@ def test_the_log_is_read_in_pieces() -> None:
 @pytest.mark.parametrize("version", [0, 1, 2])
 def test_records(version: int) -> None:
     """Kafka's: flexible since transaction.version 1, with partitions unless the state is Empty."""
-    lab = TransactionLab(version)
+    lab = TransactionHarness(version)
     producer = lab.init()
     lab.add(producer, ("t", 1), ("t", 0), ("u", 1), client_version=version)
     lab.end(producer, client_version=version)
@@ -119,7 +119,7 @@ def test_records(version: int) -> None:
     ]
 
 
-def listed(lab: TransactionLab, **filters: Any) -> dict[str, str]:
+def listed(lab: TransactionHarness, **filters: Any) -> dict[str, str]:
     request = ListTransactionsRequest(**{"state_filters": [], "producer_id_filters": [], **filters})
     response = result(lab.coordinator.list_transactions(request))
     assert response.error_code == errors.NONE
@@ -127,7 +127,7 @@ def listed(lab: TransactionLab, **filters: Any) -> dict[str, str]:
 
 
 def test_listing() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     producers = {name: lab.init(name=name) for name in ("empty", "open", "old", "done")}
     lab.add(producers["old"], name="old")
     lab.clock.advance(5000)
@@ -148,7 +148,7 @@ def test_listing() -> None:
 
 
 def test_patterns_for_ids_with_any_character() -> None:
-    lab = TransactionLab()
+    lab = TransactionHarness()
     for name in ("Sink: ä-1", "sink-2"):
         lab.init(name=name)
     assert listed(lab, transactional_id_pattern="Sink.*").keys() == {"Sink: ä-1"}

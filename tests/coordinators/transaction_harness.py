@@ -21,7 +21,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition, result
+from tests.coordinators.group_harness import FakePartition, result
 
 Marker = WriteTxnMarkersRequest.WritableTxnMarker
 Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
@@ -92,7 +92,7 @@ class TransactionPartition(FakePartition):
         return [record for record in decoded if record is not None]
 
 
-class TransactionLab:
+class TransactionHarness:
     """Topics t and u have two partitions each: broker 1 leads the first, broker 2 the second."""
 
     def __init__(self, version: int = 2, settings: TransactionSettings | None = None) -> None:

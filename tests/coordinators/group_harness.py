@@ -122,7 +122,7 @@ def result(answer: Any) -> Any:
 class Member:
     """One client: keeps its member id and generation as a consumer does."""
 
-    def __init__(self, lab: GroupLab, group: str = "g", instance: str | None = None, **fields: Any) -> None:
+    def __init__(self, lab: GroupHarness, group: str = "g", instance: str | None = None, **fields: Any) -> None:
         self.lab, self.group, self.instance = lab, group, instance
         self.id = ""
         self.generation = -1
@@ -223,7 +223,7 @@ class Member:
         )
 
 
-class GroupLab:
+class GroupHarness:
     """`restart` is a restart of the broker, or a change of leader."""
 
     def __init__(self, settings: GroupSettings = SETTINGS) -> None:

@@ -17,7 +17,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig
 from tests.clock import FakeClock
-from tests.coordinators.group_lab import FakePartition, result
+from tests.coordinators.group_harness import FakePartition, result
 
 TOPIC_ID = b"\x01" * 16
 KEY = SharePartitionKey("g", TOPIC_ID, 0)
@@ -44,7 +44,7 @@ class StatePartition(FakePartition):
         )
 
 
-class ShareLab:
+class ShareStateHarness:
     """Settings are Kafka's, with _ for a dot."""
 
     def __init__(self, **settings: Any) -> None:

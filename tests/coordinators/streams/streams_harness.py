@@ -1,4 +1,4 @@
-"""Test harness: simulated streams group members, on the group coordinator of `ConsumerLab`."""
+"""Test harness: simulated streams group members, on the group coordinator of `ConsumerHarness`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto.messages.streams_group_heartbeat import KeyValue, StreamsGroupHeartbeatRequest, TaskIds, TopicInfo
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
-from tests.coordinators.consumer.consumer_lab import SETTINGS, ConsumerLab
-from tests.coordinators.group_lab import result
+from tests.coordinators.consumer.consumer_harness import SETTINGS, ConsumerHarness
+from tests.coordinators.group_harness import result
 
 Topology = StreamsGroupHeartbeatRequest.Topology
 Subtopology = Topology.Subtopology
@@ -41,7 +41,7 @@ def topology(*parts: Subtopology, epoch: int = 0) -> Topology:
 SIMPLE = topology(part("0", "t"))
 
 
-class StreamsLab(ConsumerLab):
+class StreamsHarness(ConsumerHarness):
     """Groups assign tasks at once unless a test changes `values`."""
 
     def __init__(self, settings: Any = SETTINGS, **topics: int) -> None:
@@ -59,8 +59,8 @@ class StreamsLab(ConsumerLab):
             }
         )
 
-    def thread(self, member_id: str, of: Topology = SIMPLE, **fields: Any) -> Thread:
-        return Thread(self, member_id, of, **fields)
+    def thread(self, member_id: str, of: Topology = SIMPLE, **fields: Any) -> StreamThread:
+        return StreamThread(self, member_id, of, **fields)
 
     def group(self, group: str = "g") -> Any:
         """The description of a group."""
@@ -72,7 +72,7 @@ class StreamsLab(ConsumerLab):
         self.partition.append(build_batch([data]))
         self.restart()
 
-    def run(self, *threads: Thread) -> None:
+    def run(self, *threads: StreamThread) -> None:
         """Heartbeats until nothing changes any more."""
         for _ in range(10):
             before = [(thread.epoch, thread.tasks) for thread in threads]
@@ -83,10 +83,10 @@ class StreamsLab(ConsumerLab):
         raise AssertionError("the group does not settle")
 
 
-class Thread:
+class StreamThread:
     """A member: keeps its epoch and tasks as a client does, and gives up tasks at once."""
 
-    def __init__(self, lab: StreamsLab, member_id: str, of: Topology, group: str = "g", **fields: Any) -> None:
+    def __init__(self, lab: StreamsHarness, member_id: str, of: Topology, group: str = "g", **fields: Any) -> None:
         self.lab, self.id, self.topology, self.group = lab, member_id, of, group
         self.instance = fields.pop("instance_id", None)
         self.fields = {"rebalance_timeout_ms": 60000, "process_id": f"process {member_id}", **fields}
@@ -117,7 +117,7 @@ class Thread:
                 }
         return code
 
-    def join(self) -> Thread:
+    def join(self) -> StreamThread:
         assert self.ask_join() == 0, self.answer
         return self
 

@@ -10,7 +10,7 @@ from klamm.coordinators.runtime.chunked_append import STEPS
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import OffsetCommitKey
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from tests.coordinators.group_lab import SETTINGS, GroupLab, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 DAY_MS = 86_400_000
 OLD, NEW = b"\x01" * 16, b"\x02" * 16
@@ -18,11 +18,11 @@ Topic = OffsetCommitRequest.OffsetCommitRequestTopic
 
 
 @pytest.fixture
-async def lab() -> GroupLab:
-    return GroupLab(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS // 2))
+async def lab() -> GroupHarness:
+    return GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS // 2))
 
 
-def fill(lab: GroupLab, groups: int, offsets: int, topic: str = "a-topic-with-a-name") -> None:
+def fill(lab: GroupHarness, groups: int, offsets: int, topic: str = "a-topic-with-a-name") -> None:
     """Each group commits offsets for that many partitions of a topic with id OLD."""
     for group in range(groups):
         partitions = [
@@ -36,7 +36,7 @@ def fill(lab: GroupLab, groups: int, offsets: int, topic: str = "a-topic-with-a-
         assert {p.error_code for p in answer.topics[0].partitions} == {0}
 
 
-def left(lab: GroupLab) -> tuple[int, int]:
+def left(lab: GroupHarness) -> tuple[int, int]:
     """The numbers of groups and offsets after a restart."""
     lab.restart()
     lab.advance(0)
@@ -44,7 +44,7 @@ def left(lab: GroupLab) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize("why", ["expired", "deleted"])
-async def test_more_tombstones_than_a_batch_holds(lab: GroupLab, why: str) -> None:
+async def test_more_tombstones_than_a_batch_holds(lab: GroupHarness, why: str) -> None:
     fill(lab, 20, 100)
     lab.partition.batch_bytes_max = 20000  # all 2,000 together have 100,000 bytes
     if why == "deleted":
@@ -56,7 +56,7 @@ async def test_more_tombstones_than_a_batch_holds(lab: GroupLab, why: str) -> No
         assert left(lab) == (0, 0)
 
 
-async def test_portions_fit_a_small_limit_of_the_log(lab: GroupLab) -> None:
+async def test_portions_fit_a_small_limit_of_the_log(lab: GroupHarness) -> None:
     fill(lab, 1, 300)
     lab.partition.batch_bytes_max = 500
     lab.delete_topics({OLD: "a-topic-with-a-name"})
@@ -64,14 +64,14 @@ async def test_portions_fit_a_small_limit_of_the_log(lab: GroupLab) -> None:
     assert left(lab) == (1, 0)
 
 
-async def test_a_group_with_more_offsets_than_a_batch_holds_can_be_deleted(lab: GroupLab) -> None:
+async def test_a_group_with_more_offsets_than_a_batch_holds_can_be_deleted(lab: GroupHarness) -> None:
     fill(lab, 1, 300)
     lab.partition.batch_bytes_max = 500
     assert result(lab.coordinator.delete_groups(["group-0"]))[0].error_code == errors.NONE
     assert left(lab) == (0, 0)
 
 
-async def test_a_topic_that_was_created_again_keeps_its_own_offsets(lab: GroupLab) -> None:
+async def test_a_topic_that_was_created_again_keeps_its_own_offsets(lab: GroupHarness) -> None:
     for group, topic_id in (("old", OLD), ("new", NEW), ("unknown", bytes(16))):
         lab.commit(group, 1, topic_id=topic_id)
     lab.commit("old", 2, "u", topic_id=NEW)
@@ -79,7 +79,7 @@ async def test_a_topic_that_was_created_again_keeps_its_own_offsets(lab: GroupLa
     assert [lab.offsets(group) for group in ("old", "new", "unknown")] == [{("u", 0): 2}, {("t", 0): 1}, {}]
 
 
-async def test_cleanup_gives_way_to_requests_and_sees_their_changes(lab: GroupLab) -> None:
+async def test_cleanup_gives_way_to_requests_and_sees_their_changes(lab: GroupHarness) -> None:
     fill(lab, 100, 100)
     for step in (DAY_MS // 2, DAY_MS // 2 - 1):
         lab.advance(step)
@@ -102,7 +102,7 @@ async def test_cleanup_gives_way_to_requests_and_sees_their_changes(lab: GroupLa
     assert left(lab) == (1, 1)
 
 
-async def test_cleanup_ends_with_the_leadership(lab: GroupLab) -> None:
+async def test_cleanup_ends_with_the_leadership(lab: GroupHarness) -> None:
     fill(lab, 100, 100)
     lab.delete_topics({OLD: "a-topic-with-a-name"})
     written = lab.partition.batches
@@ -112,14 +112,14 @@ async def test_cleanup_ends_with_the_leadership(lab: GroupLab) -> None:
     assert lab.clock.pending == 0
 
 
-async def test_a_refused_tombstone_is_a_warning(lab: GroupLab, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_refused_tombstone_is_a_warning(lab: GroupHarness, caplog: pytest.LogCaptureFixture) -> None:
     fill(lab, 1, 3)
     lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
     lab.delete_topics({OLD: "a-topic-with-a-name"})
     assert "cannot append cleanup records to __consumer_offsets-0" in caplog.text
 
 
-async def test_tombstones_are_for_offsets_alone(lab: GroupLab) -> None:
+async def test_tombstones_are_for_offsets_alone(lab: GroupHarness) -> None:
     fill(lab, 1, 3)
     lab.delete_topics({OLD: "a-topic-with-a-name"})
     gone = [r.key.partition for r in lab.partition.records() if r.value is None and isinstance(r.key, OffsetCommitKey)]
