@@ -59,13 +59,13 @@ from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.consumer.consumer_description import DescribedConsumerGroup
-    from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
+    from klamm.coordinators.groups.consumer_groups import ConsumerGroups
     from klamm.coordinators.groups.epoch_group import HiddenTopics
     from klamm.coordinators.groups.heartbeats import Heartbeats
     from klamm.coordinators.groups.share.share_description import DescribedShareGroup
-    from klamm.coordinators.groups.share.share_groups import ShareGroups, ShareStates
+    from klamm.coordinators.groups.share_groups import ShareGroups, ShareStates
     from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup
-    from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
+    from klamm.coordinators.groups.streams_groups import StreamsGroups
 
 R = TypeVar("R")
 
@@ -139,21 +139,21 @@ class GroupCoordinator:
     @cached_property
     def consumers(self) -> ConsumerGroups:
         with importing():
-            from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
+            from klamm.coordinators.groups.consumer_groups import ConsumerGroups
 
         return ConsumerGroups(self._settings.consumer, self._heartbeats, self._steps)
 
     @cached_property
     def shares(self) -> ShareGroups:
         with importing():
-            from klamm.coordinators.groups.share.share_groups import ShareGroups
+            from klamm.coordinators.groups.share_groups import ShareGroups
 
         return ShareGroups(self.runtime, self._heartbeats, self._share_states)
 
     @cached_property
     def streams(self) -> StreamsGroups:
         with importing():
-            from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
+            from klamm.coordinators.groups.streams_groups import StreamsGroups
 
         return StreamsGroups(self._heartbeats)
 
