@@ -21,7 +21,15 @@ print(*sys.modules)
 
 def test_classic_groups_import_no_other_type():
     modules = subprocess.run([sys.executable, "-c", CLASSIC_GROUP], capture_output=True, text=True, check=True).stdout
-    others = "groups.consumer", "groups.share.", "groups.streams", "assignors", "_group_records", "_group_heartbeat"
+    others = (
+        "groups.consumer",
+        "groups.share.",
+        "groups.share_groups",
+        "groups.streams",
+        "assignors",
+        "_group_records",
+        "_group_heartbeat",
+    )
     assert [name for name in modules.split() if any(other in name for other in others)] == []
 
 

@@ -3,6 +3,8 @@
 Begin with `group.py`, the interface of all group types, and `group_shard.py`. Each group type has a subpackage.
 `epoch_group.py` holds the code that consumer, share and streams groups have in common. To keep startup fast, those
 three subpackages are imported only when a request or record needs them.
+
+Requests reach them through `consumer_groups.py`, `share_groups.py` and `streams_groups.py`, which find the shard.
 """
 
 GROUP_METADATA_TOPIC = "__consumer_offsets"

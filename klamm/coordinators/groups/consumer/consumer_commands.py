@@ -16,7 +16,7 @@ from klamm.kproto.formats.group_records import ConsumerGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup
-    from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.groups.shard_context import ShardContext
     from klamm.coordinators.runtime.changes import Changes
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.kproto.schema import Message
@@ -29,7 +29,7 @@ class ConsumerCommands:
     group_class: type[EpochGroup[Any]] = ConsumerGroup
     group_key: type[Message] = ConsumerGroupMetadataKey
 
-    def __init__(self, shard: GroupShard) -> None:
+    def __init__(self, shard: ShardContext) -> None:
         groups, topics, clock = shard.groups, shard.topics, shard.runtime.kafka_clock
         settings = shard.settings.consumer
         downgrade = Downgrade(groups, shard.rebalances, topics, shard.settings, clock)

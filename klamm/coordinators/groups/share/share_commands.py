@@ -12,7 +12,7 @@ from klamm.kproto.formats.share_group_records import ShareGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup
-    from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.groups.shard_context import ShardContext
     from klamm.coordinators.runtime.changes import Changes
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.kproto.schema import Message
@@ -25,7 +25,7 @@ class ShareCommands:
     group_class: type[EpochGroup[Any]] = ShareGroup
     group_key: type[Message] = ShareGroupMetadataKey
 
-    def __init__(self, shard: GroupShard) -> None:
+    def __init__(self, shard: ShardContext) -> None:
         groups, topics, clock = shard.groups, shard.topics, shard.runtime.kafka_clock
         self.members = ShareHeartbeat(groups, topics, shard.settings.share, shard.times, clock, shard.events)
         self.offsets = ShareOffsets(groups, topics)

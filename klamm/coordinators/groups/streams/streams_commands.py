@@ -11,7 +11,7 @@ from klamm.kproto.formats.streams_group_records import StreamsGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup
-    from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.groups.shard_context import ShardContext
     from klamm.coordinators.runtime.changes import Changes
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.kproto.schema import Message
@@ -24,7 +24,7 @@ class StreamsCommands:
     group_class: type[EpochGroup[Any]] = StreamsGroup
     group_key: type[Message] = StreamsGroupMetadataKey
 
-    def __init__(self, shard: GroupShard) -> None:
+    def __init__(self, shard: ShardContext) -> None:
         groups, topics, clock = shard.groups, shard.topics, shard.runtime.kafka_clock
         self.members = StreamsHeartbeat(groups, topics, shard.settings.streams, shard.times, clock, shard.events)
         self.description = StreamsDescription(groups, topics, shard.hidden_topics)
