@@ -117,10 +117,12 @@ def _element_from_json(field: Field, form: Any, version: int, flexible: bool) ->
         if kind == "float64":
             return float(form)
         if kind == "uuid":
+            if not isinstance(form, str):
+                raise TypeError(f"must be a UUID string, not {form!r:.40}")
             return uuid_bytes(form)
         if kind in ("bytes", "RecordBytes"):
             return base64.b64decode(form, validate=True)
-    except (ValueError, TypeError, binascii.Error) as error:
+    except (ValueError, TypeError, OverflowError, binascii.Error) as error:
         raise ProtocolError(f"{field.name}: {error}") from None
     if not isinstance(form, type(PRIMITIVES[kind])):
         raise ProtocolError(f"{field.name} must be a {kind}, not {form!r:.40}")
