@@ -245,4 +245,3 @@ _DECODERS: Final[dict[str, Decoder]] = {
     SHARE_GROUP_STATE: _share_group_state,
     REMOTE_LOG_METADATA: _remote_log_metadata,
 }
-DECODER_NAMES: Final = tuple(_DECODERS)

@@ -170,17 +170,6 @@ def place(buffer: bytearray | memoryview, base_offset: int, partition_leader_epo
     _INT32.pack_into(buffer, at + PARTITION_LEADER_EPOCH_AT, partition_leader_epoch)
 
 
-def set_log_append_time(buffer: bytearray | memoryview, timestamp: int) -> None:
-    """Set log-append time in the batch in `buffer`: attribute, max timestamp and CRC.
-
-    Readers then ignore the timestamps of the records, which do not change.
-    """
-    (attributes,) = _INT16.unpack_from(buffer, ATTRIBUTES_AT)
-    _INT16.pack_into(buffer, ATTRIBUTES_AT, attributes | LOG_APPEND_TIME)
-    _INT64.pack_into(buffer, MAX_TIMESTAMP_AT, timestamp)
-    _update_crc(buffer)
-
-
 def set_max_timestamp(buffer: bytearray | memoryview, timestamp: int, is_log_append_time: bool) -> None:
     """Set the max timestamp and the timestamp type of the batch in `buffer`.
 

@@ -334,3 +334,14 @@ class GroupHarness:
 
     def describe(self, group: str, version: int = 6) -> Any:
         return result(self.coordinator.describe_groups(self.context(15, version), [group]))[0]
+
+
+def committed_offsets(shard: GroupShard) -> dict[tuple[str, str, int], tuple[Any, ...]]:
+    """Return a shard's committed offsets without their log order, so that two shards can be compared."""
+    table = shard.offset_table
+    return {
+        (group, topic, partition): offset[:6]
+        for group in table.groups()
+        for topic, partitions in table.topics(group).items()
+        for partition, offset in partitions.items()
+    }

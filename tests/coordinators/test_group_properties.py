@@ -21,7 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from tests.coordinators.group_harness import SETTINGS, GroupHarness, Member, subscription
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, Member, committed_offsets, subscription
 
 GROUPS = ("g", "h")
 SEATS = 4
@@ -174,7 +174,7 @@ def persisted(group: ClassicGroup) -> CoordinatorRecord:
 
 def check_same(lab: GroupHarness, groups_too: bool) -> None:
     live, again = lab.shard, replayed(lab)
-    assert again.offset_table.contents() == live.offset_table.contents()
+    assert committed_offsets(again) == committed_offsets(live)
     assert set(again.groups) == set(live.groups)
     for group_id, group in live.groups.items():
         if groups_too and group.state in (STABLE, EMPTY) and group.protocol_type is not None:

@@ -10,7 +10,7 @@ from klamm.coordinators.runtime.chunked_append import STEPS
 from klamm.kproto import errors
 from klamm.kproto.formats.group_records import OffsetCommitKey
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
+from tests.coordinators.group_harness import SETTINGS, GroupHarness, committed_offsets, result
 
 DAY_MS = 86_400_000
 OLD, NEW = b"\x01" * 16, b"\x02" * 16
@@ -40,7 +40,7 @@ def left(lab: GroupHarness) -> tuple[int, int]:
     """The numbers of groups and offsets after a restart."""
     lab.restart()
     lab.advance(0)
-    return len(lab.shard.groups), len(lab.shard.offset_table.contents())
+    return len(lab.shard.groups), len(committed_offsets(lab.shard))
 
 
 @pytest.mark.parametrize("why", ["expired", "deleted"])

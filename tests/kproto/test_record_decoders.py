@@ -14,7 +14,7 @@ from klamm.kproto import catalog, record_decoders
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.formats.control_records import EndTxnMarker, LeaderChangeMessage
 from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue
-from klamm.kproto.record_decoders import DECODER_NAMES, decode_control, decoder_of_topic, record_decoder, type_name
+from klamm.kproto.record_decoders import decode_control, decoder_of_topic, record_decoder, type_name
 from klamm.kproto.records import CONTROL_COMMIT, CONTROL_LEADER_CHANGE, Record, control_key
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
@@ -108,7 +108,7 @@ def test_what_cannot_be_read_is_described(decoder: str, key: bytes | None, value
     assert record_decoder(decoder)(Record(0, 0, key, value)).error == error
 
 
-@pytest.mark.parametrize("name", DECODER_NAMES)
+@pytest.mark.parametrize("name", list(record_decoders._DECODERS))
 def test_no_bytes_make_a_decoder_raise(name: str) -> None:
     import random
 
@@ -137,4 +137,4 @@ def test_control_records() -> None:
 def test_which_topic_has_which() -> None:
     assert decoder_of_topic("__consumer_offsets") == "offsets"
     assert decoder_of_topic("orders") is None
-    assert set(record_decoders._TOPICS.values()) | {"string"} == set(DECODER_NAMES)
+    assert set(record_decoders._TOPICS.values()) | {"string"} == set(record_decoders._DECODERS)

@@ -137,13 +137,13 @@ def test_placing_a_batch_keeps_its_crc() -> None:
 
 def test_log_append_time_is_the_time_of_every_record() -> None:
     stamped = bytearray(records.build_batch(ROWS, compression=compression.LZ4))
-    records.set_log_append_time(stamped, T0 + 5)
+    records.set_max_timestamp(stamped, T0 + 5, is_log_append_time=True)
     batch = records.validate_batch(stamped)
     assert batch.is_log_append_time
     assert batch.base_timestamp == T0
     assert {record.timestamp for record in records.iter_records(batch)} == {T0 + 5}
     assert stamped == records.build_batch(ROWS, compression=compression.LZ4, log_append_time=T0 + 5)
-    records.set_log_append_time(stamped, T0 + 6)
+    records.set_max_timestamp(stamped, T0 + 6, is_log_append_time=True)
     assert records.validate_batch(stamped).max_timestamp == T0 + 6
 
 

@@ -139,15 +139,6 @@ class OffsetTable:
                     indexes[index] = None
         return list(indexes)
 
-    def contents(self) -> dict[tuple[str, str, int], tuple[int, int, str, int, int, bytes]]:
-        """Return all committed offsets without their `order` field, for comparing two tables."""
-        return {
-            (group, topic, partition): offset[:6]
-            for group, topics in self._committed.items()
-            for topic, partitions in topics.items()
-            for partition, offset in partitions.items()
-        }
-
 
 def _remove(table: dict[str, TopicOffsets], group: str, topic: str, partition: int) -> None:
     """Remove one offset, and any nested dicts that become empty."""
