@@ -125,4 +125,3 @@ def _after_headers(data: RecordBytes, at: int) -> int:
 
 
 walk: Final[Callable[..., Walked]] = native.c.walk if native.IS_ON else walk_in_python
-is_native: Final = native.IS_ON

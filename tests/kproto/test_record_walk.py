@@ -34,7 +34,7 @@ ANY = (-(1 << 63), (1 << 63) - 1)
 
 
 def native() -> Walk:
-    if not record_walk.is_native:
+    if not klamm.native.IS_ON:
         pytest.skip("klamm has no native part: no C compiler, KLAMM_PURE_PYTHON, or a module of an older source")
     return record_walk.walk
 

@@ -59,7 +59,7 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_content(wheel: Path, programs: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         assert [name for name in archive.namelist() if not name.startswith("klamm")] == []
-    is_native = run(programs / "python", "-Ic", "from klamm.kproto.record_walk import is_native; print(is_native)")
+    is_native = run(programs / "python", "-Ic", "from klamm.native import IS_ON; print(IS_ON)")
     assert is_native.strip() == str(HAS_COMPILER)
     assert "produce" in run(programs / "klamm", "compat", "run", "--list", cwd=programs)
 

@@ -21,10 +21,10 @@ _LOAD: Final = """
 import os
 from klamm.kproto import record_walk
 from klamm.kproto import crc32c_fallback
-from klamm.native import _native
+from klamm.native import IS_ON, _native
 from klamm.kproto.record_encoding import Record, encode_records
 
-assert record_walk.is_native and _native.__file__.startswith(os.getcwd()), _native
+assert IS_ON and _native.__file__.startswith(os.getcwd()), _native
 data = encode_records([Record(index, 1 << 40 | index, b"key", bytes(index)) for index in range(400)], 0, 0)
 for end in (len(data), len(data) - 1, 1000, 0):
     arguments = (data[:end], 0, 0, 400, 0, 0, 1 << 62, True, True)

@@ -10,6 +10,7 @@ import mmap
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from klamm import native
 from klamm.kproto import compression, errors, record_walk, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.record_encoding import Record
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 INT64_MIN: Final = -INT64_MAX - 1
 
-WALKED_AT_ONCE_BYTES: Final = 1 << 22 if record_walk.is_native else 1 << 17
+WALKED_AT_ONCE_BYTES: Final = 1 << 22 if native.IS_ON else 1 << 17
 """Records of this size are checked in a few milliseconds, however small they are."""
 OPENED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
 """Data of this size is decompressed in a few milliseconds."""
