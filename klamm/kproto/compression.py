@@ -165,7 +165,7 @@ def decompressed(
 
 
 def _too_large(size_bytes_max: int) -> DecompressedTooLarge:
-    return DecompressedTooLarge(f"the data opens to more than the {size_bytes_max} bytes that are allowed")
+    return DecompressedTooLarge(f"the decompressed data exceeds the limit of {size_bytes_max} bytes")
 
 
 def _decompress_gzip(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:

@@ -154,7 +154,7 @@ def _entries(batch: Batch, from_offset: int, types: RecordTypes) -> Iterator[Ent
         if batch.is_control:
             marker = control_type(record.key)
             if marker not in (CONTROL_ABORT, CONTROL_COMMIT):
-                raise ProtocolError(f"a control record of type {marker} in a coordinator's log")
+                raise ProtocolError(f"unexpected control record of type {marker} in a coordinator's log")
             yield EndTransaction(Producer(batch.producer_id, batch.producer_epoch), marker == CONTROL_COMMIT)
             continue
         decoded = decode_record(types, record.key, record.value)

@@ -176,7 +176,7 @@ class TransactionMarkers:
             if code in _DONE:
                 ending.remaining.discard(partition)
             elif code == errors.TRANSACTION_COORDINATOR_FENCED:
-                log.warning("another coordinator ends the transaction of %s", ending.transactional_id)
+                log.warning("stopped sending the markers of %s: this coordinator is fenced", ending.transactional_id)
                 ending.is_cancelled = True
                 return
             else:

@@ -27,7 +27,7 @@ def _version(data: bytes) -> int:
     """Read the version prefix, capped at the latest known version. Newer versions only append fields."""
     version = int.from_bytes(data[:2], "big", signed=True)
     if len(data) < 2 or version < 0:
-        raise ProtocolError(f"version {version} of a consumer's metadata")
+        raise ProtocolError(f"the consumer protocol metadata has a missing or invalid version ({version})")
     return min(version, _VERSION_MAX)
 
 
