@@ -1,5 +1,5 @@
-"""The web console is an API and pages without a build step (`pages/`). It is imported only if it is switched on.
+"""The web console: an HTTP API, and static pages that need no build step (`pages/`).
 
-Begin with `api.py`, which has the paths. The console reads the metadata image, and runs the operations of
-`klamm.client` for all else.
+The package is imported only if the console is enabled. Begin with `api.py`, which lists the routes. The console reads
+the metadata image directly, and uses the operations of `klamm.client` for everything else.
 """

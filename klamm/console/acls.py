@@ -29,12 +29,17 @@ _NAMES: Final = {
     "operation": acls.OPERATIONS[2:],
     "permission": acls.PERMISSIONS[2:],
 }
-"""Without those that are only for filters: a request names each ACL that it deletes."""
+"""The allowed values of each ACL field.
+
+Filter values such as ANY are excluded: a request must name each ACL to delete.
+"""
 _CLUSTER_NAME: Final = "kafka-cluster"
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """The ACLs that have a text in their principal or name, and those with wildcards or prefixes that apply to it."""
+    """List the ACLs whose principal and resource name contain the search strings, plus wildcard and prefix ACLs that
+    match.
+    """
     principal, name = parameters.text("principal", ""), parameters.text("name", "")
     resource_type = _name(parameters, "resource_type") if parameters.get("resource_type") else acls.ANY
     offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, _ROWS_MAX)
@@ -68,7 +73,7 @@ def _has_name(acl: Acl, text: str) -> bool:
 
 
 def create(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Returns when this broker applies them."""
+    """Create ACLs, and wait until this broker enforces them."""
     wanted = _acls(cluster, parameters)
     yield from cluster.run(acls.create_acls(wanted))
     yield from cluster.run(_until_listed(wanted, len(wanted)))
@@ -76,7 +81,7 @@ def create(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Returns those that existed."""
+    """Delete ACLs, and return the ones that existed."""
     wanted = _acls(cluster, parameters)
     deleted = yield from cluster.run(acls.delete_acls(wanted))
     yield from cluster.run(_until_listed(wanted, 0))
@@ -84,7 +89,10 @@ def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def _until_listed(wanted: list[Acl], count: int) -> Operation[None]:
-    """A broker learns of a change a moment after the controller has made it."""
+    """Wait until this broker lists `count` of the ACLs.
+
+    Brokers see a change shortly after the controller commits it.
+    """
     backoff = Backoff()
     while len((yield from acls.list_acls(wanted))) != count and (yield backoff):
         pass

@@ -1,4 +1,4 @@
-"""Everything that happens in the cluster, as one stream: records, groups, topics and brokers."""
+"""The activity feed: one event stream with new records and changes of groups, topics and brokers."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Activity:
         self._watchers: set[Callable[[Json], None]] = set()
 
     def on_delta(self, delta: MetadataDelta) -> None:
-        """Send changes of the metadata to open pages."""
+        """Send metadata changes to the open activity streams."""
         if not self._watchers:
             return
         for row in _changes(delta, self._cluster.broker.clock.time_ms()):
@@ -48,7 +48,7 @@ class Activity:
                 watcher(row)
 
     def stream(self, stream: EventStream, parameters: Parameters, test: Test | None) -> Work[None]:
-        """Send rows until the client leaves."""
+        """Send activity rows until the client disconnects."""
         tail = Tail(
             self._cluster.for_user(parameters.request),
             self._schemas,
@@ -93,7 +93,10 @@ class Activity:
             yield from stream.drained()
 
     def _of_peers(self, seen: dict[int, int]) -> Work[list[Json]]:
-        """What has happened to groups on other brokers. `seen`: the last event of each."""
+        """Fetch new group events from other brokers.
+
+        `seen` maps each broker id to its last event number, and is updated.
+        """
         rows: list[Json] = []
         for other in (yield from self._peers.ask("/api/rebalances", "limit=100")):
             before = seen.setdefault(other["broker"], other["last"])

@@ -41,11 +41,11 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 Operation = Callable[[Parameters], Any]
-"""Returns a JSON value, or the work for one."""
+"""A route's handler. It returns a JSON value, or a generator (`Work`) that produces one."""
 
 
 class ConsoleApi:
-    """A handler for the HTTP server. `registry` is that of the Schema Registry, if there is one."""
+    """The console's HTTP handler. `registry` is the Schema Registry's handler, or None if no registry runs."""
 
     def __init__(
         self,
@@ -158,7 +158,7 @@ class ConsoleApi:
         except (ConsoleError, KafkaError) as error:
             shown = for_page(error)
             return error_response(shown.status, shown.message)
-        except UnicodeEncodeError:  # JSON can have half of a surrogate pair
+        except UnicodeEncodeError:  # JSON can contain a lone surrogate
             return error_response(400, "the request has a text that is not valid Unicode")
         return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])
 

@@ -1,4 +1,4 @@
-"""The files of the pages. They are read for each request, so an edit is visible after a reload."""
+"""Serves the console's static files. Files are read on each request, so an edit is visible after a reload."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _SAFETY: Final = [
 
 
 def page_response(request: Request) -> Response:
-    """A file, or the page itself for the address of a view."""
+    """Serve a static file, or `index.html` for the URL of a view."""
     if request.method not in ("GET", "HEAD"):
         return text_response(405, "pages support GET and HEAD")._replace(headers=[("Allow", "GET, HEAD")])
     if not request.path.startswith(PREFIX):
@@ -45,7 +45,7 @@ def page_response(request: Request) -> Response:
     name = request.path.removeprefix(PREFIX)
     if "/" not in name:
         return _file(request, "index.html")
-    if not name.startswith(_FILES):  # the page finds its files and the API relative to its own address
+    if not name.startswith(_FILES):  # the page resolves asset and API URLs relative to its own URL
         return _redirect(request, PREFIX + name.partition("/")[0])
     name = name.removeprefix(_FILES)
     known = {entry.name for entry in _PAGES.iterdir()} | {_LIBRARY}
@@ -53,7 +53,7 @@ def page_response(request: Request) -> Response:
 
 
 def _redirect(request: Request, path: str) -> Response:
-    """Relative, as a proxy may serve the console under a path."""
+    """Redirect to `path` with a relative URL, because a reverse proxy may serve the console under a prefix."""
     target = "../" * (request.path.count("/") - 1) + path[1:] + (f"?{request.query}" if request.query else "")
     return Response(302, headers=[("Location", quote(target, safe="/?&=%+:,"))])
 

@@ -30,7 +30,7 @@ _COUNTS: Final = ("leaders", "replicas", "out_of_sync")
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """All nodes. `problem` is why the state of the controllers is unknown."""
+    """List all nodes. If the quorum's state is unknown, the field `problem` says why."""
     image, controller_id = cluster.image, cluster.broker.metadata.controller_id
     quorum, problem = None, "there is no active controller"
     if controller_id >= 0:
@@ -46,7 +46,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
         if BROKER in row["roles"]:
             row |= {name: counts[name, node_id] for name in _COUNTS}
         if BROKER in row["roles"] and row["state"] != "down":
-            with suppress(KafkaError):  # it has just failed
+            with suppress(KafkaError):  # the broker has just failed
                 row["size"] = sum((yield from cluster.run(log_sizes(node_id))).values())
         nodes.append(row)
     return {
@@ -60,7 +60,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def _counts(image: MetadataImage) -> Work[Counter[tuple[str, int]]]:
-    """By the name of a count and the id of a broker."""
+    """Count each broker's leaders, replicas and out-of-sync replicas. Keys are (counter name, broker id)."""
     counts: Counter[tuple[str, int]] = Counter()
     partitions = (partition for topic in image.topics.by_name.values() for partition in topic.partitions.values())
     for part in in_parts(partitions, _PER_STEP):
@@ -92,7 +92,7 @@ def _node(image: MetadataImage, quorum: Quorum | None, node_id: int) -> Json:
 
 
 def settings(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """All settings of a broker, first those that are set. Secrets have no value."""
+    """List a broker's configs, non-default ones first. Sensitive values are omitted."""
     broker_id = parameters.number("id", high=(1 << 31) - 1)
     broker = cluster.image.cluster.brokers.get(broker_id)
     if broker is None:

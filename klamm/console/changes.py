@@ -1,4 +1,4 @@
-"""The part of the API that changes topics and groups. Each function takes the client of the request's user."""
+"""The routes that modify topics and groups. `cluster` is always a client that acts as the requesting user."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Json = dict[str, Any]
 
 
 def create_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Returns when the topic can be used."""
+    """Create a topic, and wait until its partitions have leaders."""
     settings, name = _settings(parameters), parameters.text("name")
     partitions, replicas = parameters.number("partitions", -1, -1), parameters.number("replicas", -1, -1)
     return (yield from _create(cluster, name, partitions, replicas, settings))
@@ -43,7 +43,7 @@ def delete_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     name = cluster.topic(parameters.text("name")).name
     topic_id = cluster.topic(name).topic_id
     yield from cluster.run(topics.delete_topics([name]))
-    # By its id, as a client may have the topic created again at once.
+    # Wait for the topic id to disappear, not the name: a client may auto-create the topic again immediately.
     if not (yield from cluster.run(_until_gone(cluster, topic_id))):
         raise ConsoleError(504, f"{name} is deleted, but this broker still has it")
     return {"name": name}
@@ -58,7 +58,7 @@ def _until_gone(cluster: Cluster, topic_id: bytes) -> Operation[bool]:
 
 
 def recreate_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Delete a topic, and create it again with as many partitions and the same settings."""
+    """Delete a topic, and create it again with the same partition count and configs."""
     topic = cluster.topic(parameters.text("name"))
     settings = dict(cluster.image.config(TOPIC_RESOURCE, topic.name))
     replicas = max(len(partition.replicas) for partition in topic.partitions.values())
@@ -73,7 +73,7 @@ def add_partitions(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def configure_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Change settings. A value of null removes the topic's own one."""
+    """Alter a topic's configs. A null value removes the topic's override."""
     name = cluster.topic(parameters.text("name")).name
     yield from cluster.run(alter_configs(TOPIC, name, _settings(parameters).items()))
     return {"name": name}
@@ -93,7 +93,7 @@ def _settings(parameters: Parameters) -> dict[str, str | None]:
 
 
 def reset_offsets(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Move a group's offsets in a topic; with `preview` only show the result. A missing group is created."""
+    """Reset a group's offsets in a topic, creating the group if necessary. With `preview`, this is a dry run."""
     group_id, indexes = parameters.text("group"), parameters.numbers("partitions") or ()
     topic = cluster.topic(parameters.text("topic"), *indexes)
     partitions = [(topic.name, index) for index in indexes or sorted(topic.partitions)]

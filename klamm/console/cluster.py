@@ -1,4 +1,4 @@
-"""The console's client of the cluster."""
+"""The Kafka client through which the console accesses the cluster."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ class Cluster(ClusterClient):
         super().__init__(broker, CLIENT_ID, _TIMEOUT_MS)
 
     def topic(self, name: str, *indexes: int) -> TopicImage:
-        """A topic with these partitions. Raises ConsoleError."""
+        """Return the topic's metadata.
+
+        Raises ConsoleError if the topic or one of the partitions `indexes` does not exist.
+        """
         topic = self.image.topics.by_name.get(name)
         if topic is None:
             raise ConsoleError(404, f"there is no topic {name!r}")
@@ -34,5 +37,5 @@ class Cluster(ClusterClient):
         return topic
 
     def offsets(self, partitions: Collection[TopicPartition], timestamp: int) -> Work[dict[TopicPartition, Offset]]:
-        """Offsets by timestamp, or special ones. Partitions that cannot be read are missing."""
+        """Run ListOffsets for a timestamp, or for EARLIEST, LATEST and so on. Unavailable partitions are omitted."""
         return self.run(list_offsets(partitions, timestamp, is_partial=True))

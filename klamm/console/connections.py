@@ -35,7 +35,7 @@ class Connections:
         self._is_watched = False
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """The connections, those that wait longest first."""
+        """List the connections, starting with those that have the most and oldest pending requests."""
         search, limit = parameters.text("search", "").casefold(), parameters.number("limit", 200, 1, ROWS_MAX)
         groups = [
             group for shard in self._broker.groups.runtime.shards for group in waiting_groups(shard.groups.values())
@@ -64,7 +64,7 @@ class Connections:
         }
 
     def _observe_for_a_while(self) -> None:
-        """The page of another broker shows these connections, and asks again soon."""
+        """Keep observing requests for a while, because another broker's console is polling these connections."""
         if self._is_watched:
             return
         self._is_watched = True
@@ -79,7 +79,8 @@ class Connections:
     def _row(self, listener: str, connection: Connection, groups: list[WaitingGroup]) -> Json:
         clients = {header.context.client_id or "" for header in connection.known_headers.values()}
         seen = self._observer.waiting(connection)
-        idle_ms = (asyncio.get_running_loop().time() - connection.active_s) * 1000  # its zero can differ from ours
+        # The loop's clock can have a different origin than the broker's.
+        idle_ms = (asyncio.get_running_loop().time() - connection.active_s) * 1000
         waiting = []
         for api_key in connection.waiting_apis:
             known = next((call for call in seen if call.context.api_key == api_key), None)
@@ -115,7 +116,7 @@ class Connections:
     # -- reasons
 
     def _reason(self, api_key: int, known: Call | None, connection: Connection, groups: list[WaitingGroup]) -> str:
-        """What a request waits for; empty if that is not known."""
+        """Describe what a pending request is waiting for. Returns "" if the reason is unknown."""
         if api_key in (apis.JOIN_GROUP, apis.SYNC_GROUP):
             return _group_reason(api_key, connection, groups)
         request: Any = None if known is None else known.request
@@ -130,7 +131,7 @@ class Connections:
         return ""
 
     def _replication_reason(self) -> str:
-        """Which followers have not fetched the last records."""
+        """Describe what a Produce request is waiting for: lagging followers, or else the disk."""
         behind: dict[int, list[str]] = {}
         for partition in self._broker.replicas:
             replication = partition.replication
@@ -162,7 +163,7 @@ def _group_reason(api_key: int, connection: Connection, groups: list[WaitingGrou
 
 
 def software_of(greeting: tuple[int, bytes] | None) -> str:
-    """The name and version of a client, from the version and body of its ApiVersions request."""
+    """Return a client's software name and version. `greeting` is the version and body of its ApiVersions request."""
     if greeting is None or greeting[0] < _SOFTWARE_SINCE:
         return ""
     try:

@@ -20,7 +20,7 @@ class ConsoleError(Exception):
 
 
 def for_page(error: ConsoleError | KafkaError) -> ConsoleError:
-    """An error of Kafka without a message gets Kafka's description."""
+    """Convert an error to a ConsoleError. A Kafka error without a message gets its code's default message."""
     if isinstance(error, ConsoleError):
         return error
     if isinstance(error, CorruptBatch | CompressionError):

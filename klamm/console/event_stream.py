@@ -21,7 +21,7 @@ _HEADERS: Final = [("Cache-Control", "no-store"), ("X-Accel-Buffering", "no")]
 
 
 class StreamClosedError(Exception):
-    """The client has gone."""
+    """The client has disconnected."""
 
 
 class EventStream:
@@ -34,17 +34,17 @@ class EventStream:
         return self._body.is_open
 
     def send(self, name: str, value: Any) -> None:
-        """Raises StreamClosedError."""
+        """Send an event with a JSON value. Raises StreamClosedError if the client has disconnected."""
         self.send_text(name, _json(value))
 
     def send_text(self, name: str, text: str) -> None:
-        """Send JSON that is encoded already. Raises StreamClosedError."""
+        """Send an event with pre-encoded JSON. Raises StreamClosedError if the client has disconnected."""
         if not self._body.is_open:
             raise StreamClosedError
         self._body.write(_event(name, text).encode("utf-8", "replace"))
 
     def drained(self) -> Work[None]:
-        """Wait until the client has read enough."""
+        """Wait until the write buffer has drained (backpressure)."""
         drained = self._body.drained()
         if drained is not None:
             yield drained
@@ -59,7 +59,10 @@ def _event(name: str, text: str) -> str:
 
 
 def streamed(steps: Scope, write: Callable[[EventStream], Work[None]]) -> Response:
-    """A response with the events that `write` sends. An error is the last event."""
+    """Return a streaming response with the events that `write` sends.
+
+    If `write` fails, an error event ends the stream.
+    """
 
     def work(stream: EventStream, body: StreamedBody) -> Work[None]:
         try:

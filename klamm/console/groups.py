@@ -1,4 +1,4 @@
-"""Groups with their members, offsets and lag. The functions for pages take the client of the request's user."""
+"""Groups with their members, offsets and lag. `cluster` is always a client that acts as the requesting user."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ Assigned = dict[str, list[int]]
 
 ROWS_MAX: Final = 500
 _TIMED_MAX: Final = 100
-"""The number of partitions for which the age of the next record is looked up."""
+"""The maximum number of partitions for which the time lag is computed. Each one costs a fetch."""
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """The part of all groups that a page shows. `topic` selects the groups that have offsets in it."""
+    """Return one page of the group list. The parameter `topic` selects groups with committed offsets in that topic."""
     search, topic = parameters.text("search", "").casefold(), parameters.text("topic", "")
     offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, ROWS_MAX)
     groups = [group for group in (yield from cluster.run(list_groups())) if search in group.group_id.casefold()]
@@ -56,7 +56,7 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
         group = yield from describe_group(listed.group_id, [listed.type])
         partitions = yield from group_lag(group)
     except KafkaError:
-        return row  # it has just been deleted
+        return row  # the group has just been deleted
     partitions = [each for each in partitions if each.member or topic in ("", each.partition[0])]
     lag = sum(each.unread or 0 for each in partitions if topic in ("", each.partition[0]))
     topics = sorted({each.partition[0] for each in partitions})
@@ -64,7 +64,7 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
 
 
 def existing(cluster: Cluster, group_id: str) -> Work[Group]:
-    """Raises ConsoleError if there is no such group."""
+    """Describe a group. Raises ConsoleError if the group does not exist."""
     try:
         return (yield from cluster.run(describe_group(group_id)))
     except KafkaError as error:
@@ -74,7 +74,7 @@ def existing(cluster: Cluster, group_id: str) -> Work[Group]:
 
 
 def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """A group with its members, and a row for each partition that it reads."""
+    """Describe a group's members, and its offset and lag in each partition."""
     group_id = parameters.text("id")
     offset, limit = parameters.number("offset", 0), parameters.number("limit", ROWS_MAX, 1, 10 * ROWS_MAX)
     group = yield from existing(cluster, group_id)
@@ -127,7 +127,7 @@ def by_topic(partitions: Iterable[TopicPartition]) -> Assigned:
 
 
 def _add_ages(rows: list[Json], now_ms: int) -> Operation[None]:
-    """For partitions with lag, how long ago the next record was written: the lag in time."""
+    """Add the time lag (`lag_ms`) to each row: the age of the first record that the group has not consumed."""
     for row in rows:
         row["lag_ms"] = 0 if row["lag"] == 0 else None
     for row in [row for row in rows if row["lag"]][:_TIMED_MAX]:
@@ -135,5 +135,5 @@ def _add_ages(rows: list[Json], now_ms: int) -> Operation[None]:
             position = max(row["committed"], row["start"] or 0)
             fetched = yield from fetch_marked((row["topic"], row["partition"]), position, 1)
             batch, _ = next(fetched.batches(), (None, None))
-            if batch is not None and batch.base_timestamp >= 0:  # its first record is about as old as the others
+            if batch is not None and batch.base_timestamp >= 0:  # the batch's first timestamp is close enough
                 row["lag_ms"] = max(now_ms - batch.base_timestamp, 0)

@@ -1,4 +1,4 @@
-"""Keeps other web sites and machines out: the console can delete and change everything."""
+"""Rejects requests from other web sites and machines, because the console can modify and delete everything."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ def error_response(status: int, message: str) -> Response:
 
 
 def for_registry(request: Request) -> Request | None:
-    """The request to the Schema Registry in one to `/api/registry/`: pages can only ask the console."""
+    """Unwrap a request to `/api/registry/...` into a Schema Registry request. Returns None for other paths.
+
+    The pages may only call the console's own origin, so the console forwards their registry requests.
+    """
     if not request.path.startswith(f"{_REGISTRY}/"):
         return None
     kept = ("accept", "authorization", "content-type")
@@ -31,15 +34,15 @@ def for_registry(request: Request) -> Request | None:
 
 
 class Guard:
-    """A step of the HTTP server.
+    """HTTP middleware that protects against cross-site requests and DNS rebinding.
 
-    A page of another site can send requests to this machine, also under a name of its own that leads here (DNS
-    rebinding). So the name must be an address, `localhost`, or a host of `sites`, and the origin must be the console
-    or one of `sites`.
+    A page on another site can send requests to this machine, even under its own host name if that resolves to this
+    machine. So the Host header must be an IP address, `localhost` or a host in `sites`, and the origin must be the
+    console itself or one of `sites`.
     """
 
     def __init__(self, sites: Sites, *, is_remote: bool, machine: str = "") -> None:
-        """`is_remote`: whether other machines are served. They can also use `machine`, the name of this one."""
+        """If `is_remote` is set, other machines are served too, and may use `machine` (this machine's name) as Host."""
         self._sites, self._is_remote = sites, is_remote
         self._machine = machine.lower() if is_remote and machine else None
 

@@ -1,4 +1,4 @@
-"""Keeps a page up to date: repeats requests, and sends the responses that have changed."""
+"""Keeps a page up to date: reruns its API requests periodically, and sends the responses that have changed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ WATCHED_MAX: Final = 8
 
 
 class Watched(NamedTuple):
-    """`read` executes the request. `begin` and `end` are called when a page begins and ends to look."""
+    """A request that is rerun periodically.
+
+    `read` executes it; `begin` and `end` run when a page starts and stops watching.
+    """
 
     read: Callable[[], Work[Any]]
     begin: Callable[[], None]
@@ -27,7 +30,7 @@ class Watched(NamedTuple):
 
 
 def keep_up_to_date(cluster: Cluster, stream: EventStream, requests: list[Watched], every_ms: int) -> Work[None]:
-    """The events have the numbers of the requests as names."""
+    """Send each request's response whenever it changes. The event name is the request's index in `requests`."""
     sent = [""] * len(requests)
     for watched in requests:
         watched.begin()

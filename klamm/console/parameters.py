@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 class Parameters:
-    """Those of a query or a JSON object. All methods raise ConsoleError for invalid values."""
+    """The parameters from a query string or JSON body. All getters raise ConsoleError for invalid values."""
 
     def __init__(self, values: Mapping[str, Any], request: Request | None = None) -> None:
         self._values, self._request = values, request
 
     @property
     def request(self) -> Request:
-        """The request that they are from."""
+        """The request that the parameters came from."""
         assert self._request is not None
         return self._request
 
@@ -32,7 +32,7 @@ class Parameters:
         return self._values.get(name)
 
     def text(self, name: str, default: str | None = None) -> str:
-        """Required if there is no default."""
+        """Return a string parameter, which is required unless `default` is given."""
         value = self._values.get(name, default)
         if value is None or (value == "" and default is None):
             raise ConsoleError(400, f"{name} is missing")
@@ -56,7 +56,7 @@ class Parameters:
         return self._values.get(name) in (True, "true", "1", "yes", "")
 
     def numbers(self, name: str) -> list[int] | None:
-        """Those of a list such as `0,2,5`, in order; None without any."""
+        """Parse a list such as `0,2,5` into sorted, distinct numbers. Returns None if the list is missing or empty."""
         value = self._values.get(name)
         if value is None or value == "" or value == []:
             return None
@@ -69,7 +69,7 @@ def query_of(request: Request) -> Parameters:
 
 
 def body_of(request: Request) -> Parameters:
-    """The JSON object in a request."""
+    """Parse the request's body, which must be a JSON object."""
     try:
         value = read_exact(request.body.decode(json.detect_encoding(request.body)))
     except ValueError as error:
@@ -80,9 +80,9 @@ def body_of(request: Request) -> Parameters:
 
 
 def time_of(text: str) -> int:
-    """A time in ms: a number, or ISO 8601 such as `2026-12-24T18:00+01:00`, in UTC without an offset.
+    """Parse epoch milliseconds, or an ISO 8601 time such as `2026-12-24T18:00+01:00`, into epoch milliseconds.
 
-    Times before 1970 count as 1970. Raises ConsoleError.
+    The default time zone is UTC. Times before 1970 are clamped to 0. Raises ConsoleError for other input.
     """
     if re.fullmatch(r"\d{1,16}", text):
         return int(text)

@@ -1,4 +1,4 @@
-"""The consoles of other brokers: they know what only their own broker knows, such as its connections."""
+"""Queries the consoles of other brokers for broker-local data, such as connections."""
 
 from __future__ import annotations
 
@@ -23,12 +23,15 @@ class Peers:
     def __init__(
         self, addresses: Mapping[int, Address], network: Network, clock: Clock, headers: Mapping[str, str] | None = None
     ) -> None:
-        """`addresses`: those of the other consoles, by broker. `headers`: those that identify this node."""
+        """`addresses` maps broker ids to their consoles' addresses. `headers` authenticate this node to them."""
         self._addresses = addresses
         self._client = HttpClient(network, clock, _TIMEOUT_MS, headers)
 
     def ask(self, path: str, query: str) -> Work[list[dict[str, Any]]]:
-        """The responses of those that can be reached. `local` in the query keeps them from asking others in turn."""
+        """Send a GET request to all other consoles, and return the successful responses.
+
+        The query gets `local=true`, so that the other consoles do not forward the request again.
+        """
         query = f"{query}&local=true" if query else "local=true"
         sent = [self._client.send(*address, Request("GET", path, query)) for address in self._addresses.values()]
         found = []

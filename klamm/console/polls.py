@@ -1,7 +1,7 @@
-"""Streams of events that a page collects with short requests.
+"""Event streams that a page reads by polling, instead of holding a connection open.
 
-A browser opens at most six connections to a server, for all of its windows together. If each live view held one, a few
-windows would block all other requests.
+A browser opens at most six connections to a server, across all its windows. If each live view held one, a few windows
+would block all other requests.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ Json = dict[str, Any]
 
 OPEN_MAX: Final = 100
 IDLE_MS: Final = 90_000
-"""A stream that is not polled for so long ends. Browsers run the timers of a hidden page once a minute."""
+"""A stream is closed if it is not polled for this long. Browsers run a hidden page's timers only once a minute."""
 BUFFERED_BYTES: Final = 512 * 1024
-"""A stream pauses while more is waiting, and a response has little more."""
+"""A stream pauses while this many bytes are buffered. This is also the approximate size limit of a response."""
 
 
 class _Poll:
@@ -42,7 +42,7 @@ class _Poll:
             self.body.pause()
 
     def take(self) -> tuple[str, bool]:
-        """Whole events, and whether they are the last ones."""
+        """Remove and return complete events from the buffer, with a flag that says whether the stream is finished."""
         count = size = 0
         while count < len(self._pieces) and size < BUFFERED_BYTES:
             size += len(self._pieces[count])
@@ -58,10 +58,10 @@ class Polls:
     def __init__(self, clock: Clock, entropy: Entropy) -> None:
         self._clock, self._entropy = clock, entropy
         self._open: dict[str, _Poll] = {}
-        """By id. The first has not been polled for the longest time."""
+        """The open streams by id, least recently polled first."""
 
     def begin(self, principal: str, write: Callable[[StreamedBody], None]) -> Json:
-        """Start a stream for a user. Returns what `next` does."""
+        """Start a stream for a user, and return the first events in the same format as `next`."""
         if len(self._open) >= OPEN_MAX:
             self._end(next(iter(self._open)))
         key, poll = self._entropy.uuid().hex(), _Poll(principal)
@@ -70,7 +70,7 @@ class Polls:
         return self._events(key)
 
     def next(self, parameters: Parameters) -> Json:
-        """The events since the last request, as the text of server-sent events."""
+        """Return the events since the last poll, in the server-sent events format."""
         return self._events(self._key(parameters))
 
     def end(self, parameters: Parameters) -> Json:

@@ -1,4 +1,4 @@
-"""What has happened in groups, on all brokers."""
+"""The history of group events (joins, leaves, rebalances) across all brokers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Rebalances:
         self._cluster, self._peers = cluster, peers
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """The last events, of one group or of all, oldest first."""
+        """List the latest events of one group or of all groups, oldest first."""
         group, limit = parameters.text("group", ""), parameters.number("limit", 500, 1, 2000)
         events = self._cluster.broker.groups.events
         rows = [self.row(event) for event in events.after(parameters.number("after", 0), group or None)]

@@ -1,4 +1,4 @@
-"""Asks other machines for a password if the broker has no users who could be asked for."""
+"""Requires a password from other machines if the broker has no users of its own to authenticate."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ USER: Final = "admin"
 
 
 class RemotePassword:
-    """A step of the HTTP server. This machine needs no password."""
+    """HTTP middleware for Basic authentication. Loopback clients need no password."""
 
     def __init__(self, password: str) -> None:
         self._expected = f"{USER}:{password}".encode()

@@ -1,4 +1,4 @@
-"""Sees the requests of clients while a page shows them: which client has produced what, and which requests wait."""
+"""Observes client requests while a page is open, to show who produced each batch and which requests are pending."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 _SOURCES_MAX: Final = 5000
 _PRODUCES_PER_TURN: Final = 100
-"""The number of Produce requests that are watched in `_TURN_MS`. The others take the shortcut."""
+"""The maximum number of Produce requests to observe per `_TURN_MS`. The rest stay on the fast path."""
 _TURN_MS: Final = 200.0
 
 
 class RequestObserver:
-    """An `Observer`, from the first `begin` to the last `end`."""
+    """A request `Observer` that is installed from the first `begin` call until the last matching `end`."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -46,11 +46,11 @@ class RequestObserver:
                 kept.clear()
 
     def source(self, topic: str, index: int, base_offset: int) -> str | None:
-        """The client id of the producer of a batch, if it is known."""
+        """Return the client id that produced a batch, or None if it is unknown."""
         return self._sources.get((topic, index, base_offset))
 
     def waiting(self, connection: Connection) -> list[Call]:
-        """The pending requests of a connection that came while this observes, oldest first."""
+        """Return a connection's pending requests, oldest first. Requests from before the observation are missing."""
         return list(self._waiting.get(connection, ()))
 
     def wants(self, context: RequestContext) -> bool:

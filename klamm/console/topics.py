@@ -29,14 +29,14 @@ ROWS_MAX: Final = 1000
 _FRESH_MS: Final = 800.0
 """Pages that are open at the same time share a snapshot."""
 _RATE_MS: Final = 5000.0
-"""Rates are those of this time."""
+"""The time window over which rates are computed."""
 _PER_STEP: Final = 200
 _LAST_RECORDS_MAX: Final = 2000
-"""The number of partitions for which the last record is looked up."""
+"""The maximum number of partitions whose latest timestamp is looked up per request."""
 
 
 class TopicState(NamedTuple):
-    """Sums over the partitions. `end`: of all end offsets, which only rises."""
+    """A topic's totals over all partitions. `end` is the sum of the end offsets, which only increases."""
 
     records: int
     size_bytes: int
@@ -62,17 +62,17 @@ class Topics:
         self._snapshots: deque[Snapshot] = deque()
         self._taking: Reply[Snapshot] | None = None
         self._last_records: dict[str, tuple[int, int]] = {}
-        """Topic -> its end when the last record was looked up, and the time of that."""
+        """Topic -> its `TopicState.end` at the last lookup, and the latest record timestamp at that point."""
 
     def outdate(self) -> None:
-        """Something has been changed: read the state again for the next request."""
+        """Invalidate the cached snapshot, so that the next request sees a change that was just made."""
         if self._snapshots:
             self._snapshots[-1] = self._snapshots[-1]._replace(is_outdated=True)
 
     # -- the state of all topics
 
     def _snapshot(self) -> Work[Snapshot]:
-        """The present state, or that of a moment ago."""
+        """Return the state of all topics, reusing a recent snapshot if there is one."""
         now_ms = self._cluster.broker.clock.monotonic_ms()
         last = self._snapshots[-1] if self._snapshots else None
         if last is not None and now_ms - last.time_ms < _FRESH_MS and not last.is_outdated:
@@ -109,7 +109,7 @@ class Topics:
         return found
 
     def _read_others(self, found: dict[str, TopicState]) -> Work[None]:
-        """Add what other brokers lead."""
+        """Add the partitions that other brokers lead to `states`."""
         own_id, led = self._cluster.broker.node_id, dict[tuple[str, int], int]()
         for topics in in_parts(list(self._cluster.image.topics.by_name.values()), _PER_STEP):
             for topic in topics:
@@ -137,7 +137,7 @@ class Topics:
                 yield
 
     def _rate(self, name: str, state: TopicState) -> float | None:
-        """Records per second; None if there is only one snapshot."""
+        """Return a topic's records per second, or None until two snapshots contain the topic."""
         first, last = self._snapshots[0], self._snapshots[-1]
         if first is last or name not in first.topics:
             return None
@@ -146,7 +146,7 @@ class Topics:
     # -- lists
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """The part of all topics that a page shows."""
+        """Return one page of the topic list."""
         search, is_all = parameters.text("search", "").casefold(), parameters.flag("internal")
         offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, ROWS_MAX)
         order, is_descending = parameters.text("sort", "name"), parameters.flag("descending")
@@ -194,7 +194,7 @@ class Topics:
         }
 
     def _last_times(self, topics: list[TopicImage], snapshot: Snapshot) -> Work[dict[str, int]]:
-        """The time of the last record of each topic, looked up again if the topic has grown."""
+        """Return each topic's latest record timestamp. Timestamps are cached until the topic grows."""
         wanted: list[tuple[str, int]] = []
         for topic in topics:
             state = snapshot.topics.get(topic.name, NOTHING)
@@ -219,7 +219,7 @@ class Topics:
     # -- one topic
 
     def describe(self, parameters: Parameters) -> Work[Json]:
-        """A topic with a part of its partitions."""
+        """Describe a topic, with one page of its partitions."""
         topic = self._cluster.topic(parameters.text("name"))
         offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, ROWS_MAX)
         snapshot = yield from self._snapshot()
@@ -244,7 +244,7 @@ class Topics:
         return {**self._row(topic, snapshot, last.get(topic.name)), "offset": offset, "rows": rows}
 
     def settings(self, parameters: Parameters) -> Json:
-        """All settings of a topic, its own ones first."""
+        """List all configs of a topic, overrides first."""
         topic = self._cluster.topic(parameters.text("name"))
         layers = self._cluster.broker.settings.layers(self._cluster.image, TOPIC_RESOURCE, topic.name)
         rows = [

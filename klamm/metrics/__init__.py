@@ -1,5 +1,5 @@
-"""The metrics have Prometheus' format and the names that dashboards for Kafka read. They are imported only if they are
-on.
+"""Prometheus metrics, under the names that common Kafka dashboards expect.
 
-Begin with `service.py`. `request_samples.py` observes a sample of the requests; all else is read at the scrape.
+The package is imported only if metrics are enabled. Begin with `service.py`. `request_samples.py` observes a sample of
+the requests; everything else is read at scrape time.
 """

@@ -33,7 +33,7 @@ class BrokerMetrics:
         self.unclean_elections = 0
 
     def on_image(self, delta: MetadataDelta) -> None:
-        """Count changes of the ISR of partitions that this broker leads, and unclean elections of all."""
+        """Count ISR changes of the partitions that this broker leads, and unclean elections of all partitions."""
         if delta.topics is None:
             return
         self._traffic.deleted(topic.name for topic in delta.topics.deleted_topics.values())
@@ -59,7 +59,7 @@ class BrokerMetrics:
         broker, by_topic = yield from self._traffic.totals()
         for column, (name, text) in enumerate(COLUMNS):
             samples: list[Sample] = [("", broker[column])]
-            # As in Kafka, a topic has a counter of errors once it has errors.
+            # As in Kafka, a topic's error counters appear only after its first error.
             is_rare = name.startswith("failed")
             samples += [
                 (labels(topic=topic), totals[column])
@@ -94,7 +94,7 @@ class BrokerMetrics:
         page.add(_both(f"{name}_isrshrinks"), "Removals from the ISR of led partitions", self._isr_shrinks)
         page.add(_both(f"{name}_isrexpands"), "Additions to the ISR of led partitions", self._isr_expands)
         lag = max((p.lag for p in followed), default=0)
-        clients = labels(clientId="Replica"), labels(clientid="Replica")  # Strimzi's rules, and Confluent's
+        clients = labels(clientId="Replica"), labels(clientid="Replica")  # for Strimzi's and Confluent's exporter rules
         text = "Records that the slowest follower lacks"
         page.add("kafka_server_replicafetchermanager_maxlag", text, [(client, lag) for client in clients])
         fetches = replicas.fetcher_requests
@@ -168,7 +168,7 @@ class BrokerMetrics:
         remote: list[Sample] = []
         total: list[Sample] = []
         nothing: list[Sample] = []
-        for name, times in list(samples.times.items()):  # requests go on between the steps
+        for name, times in list(samples.times.items()):  # copied, because requests are served between steps
             for values, out in ((times.local, local), (times.remote, remote), (times.total, total)):
                 ordered = sorted(values)
                 out += [(labels(quantile=q, request=name), quantile(ordered, share)) for q, share in QUANTILES]
@@ -184,12 +184,12 @@ class BrokerMetrics:
 
 
 def _both(name: str) -> tuple[str, str]:
-    """A counter as Strimzi's rules and as Confluent's rules name it."""
+    """Return a counter's two names, under Strimzi's and under Confluent's JMX exporter rules."""
     return f"{name}_total", f"{name}persec"
 
 
 def _count_software(listener: Listener, found: dict[tuple[str, str, str], int]) -> Work[None]:
-    """Count the connections by listener, name and version of the client's software."""
+    """Add a listener's connections to `counts`, keyed by listener name, client software name and version."""
     for part in in_parts(listener.connections, _CONNECTIONS_PER_STEP):
         greetings: dict[tuple[int, bytes] | None, int] = {}
         for connection in part:

@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 _WINDOW_MS: Final = 30_000.0
-"""As in Kafka, an average without events in this time is NaN."""
+"""As in Kafka, an average is NaN if there were no events in this window."""
 
 
 class ControllerMetrics:
     def __init__(self, broker: Broker, rates: Rates) -> None:
         self._broker, self._rates = broker, rates
         self._commits: deque[tuple[float, float]] = deque(maxlen=1000)
-        """When a record was committed, and how long after its append."""
+        """Recent commits, as (commit time, latency since the append)."""
         self._elections: deque[tuple[float, float]] = deque(maxlen=100)
         self._leaderless_ms: float | None = None
 
     def begin(self) -> None:
-        """Watch the quorum. The node must have joined it."""
+        """Start observing the quorum. The node must already have joined it."""
         metadata = self._broker.metadata
         metadata.log.on_commit(self._committed)
         metadata.on_leader(self._leader_changed)
@@ -92,7 +92,7 @@ class ControllerMetrics:
             page.add(f"kafka_controller_controllereventmanager_{name}", text, rows)
 
     def _record_age_ms(self) -> float:
-        """0 on the active controller, as in Kafka: it writes the records."""
+        """Return the age of the last metadata record. As in Kafka, this is 0 on the active controller."""
         log = self._broker.log_dirs.metadata_log
         if self._broker.metadata.is_active or log is None:
             return 0.0

@@ -1,4 +1,4 @@
-"""The metrics of groups, with the lag of each partition, and of transactions."""
+"""Metrics of groups, including per-partition lag, and of the transaction coordinator."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _GROUPS_PER_STEP: Final = 50
 _STATES: Final = ("PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty")
 _LOAD_WINDOW_MS: Final = 30_000.0
 _TIMEOUT_MS: Final = 2000.0
-"""The time for other brokers to respond: Prometheus gives up after 10 s."""
+"""The timeout for requests to other brokers. Prometheus abandons a scrape after 10 s."""
 
 Committed = tuple[str, str, int, int]
 """Group, topic, partition and offset."""
 
 
 class CoordinatorMetrics:
-    """A broker shows the groups that it coordinates."""
+    """Coordinator metrics. Each broker reports only the groups that it coordinates."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -91,7 +91,7 @@ class CoordinatorMetrics:
             yield from page.add_many(f"{name}_{suffix}", text, rows)
 
     def _ends(self, partitions: set[tuple[str, int]]) -> Work[dict[tuple[str, int], int]]:
-        """The end offsets that consumers see. Those of partitions without a leader are missing."""
+        """Return the partitions' high watermarks. Partitions without a leader are omitted."""
         ends = {}
         for part in in_parts(list(self._broker.replicas), _GROUPS_PER_STEP):
             for partition in part:
@@ -105,7 +105,7 @@ class CoordinatorMetrics:
         return ends
 
     def _write_transactions(self, page: Page) -> None:
-        """As in Kafka, the times are NaN if nothing was loaded lately."""
+        """Write the partition load times. As in Kafka, they are NaN if no partition was loaded recently."""
         broker = self._broker
         since_ms = broker.clock.monotonic_ms() - _LOAD_WINDOW_MS
         loads = broker.transactions.runtime.loads if broker.has_transactions else ()

@@ -17,7 +17,7 @@ _KINDS: Final = ("avro", "json", "protobuf")
 
 
 def write_http(page: Page, name: str, service: HttpService, rates: Rates) -> None:
-    """`name` begins the names of the metrics."""
+    """Write an HTTP service's request and connection metrics, with `name` as their prefix."""
     usage = service.usage
     rate = rates.per_second(name, usage.requests)
     page.add(f"{name}_jersey_metrics_request_rate", "Requests per second", rate)

@@ -1,4 +1,4 @@
-"""Prometheus' text format 0.0.4, and OpenMetrics 1.0.0."""
+"""Writes metrics in Prometheus' text format 0.0.4 or in OpenMetrics 1.0.0."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
 OPEN_METRICS: Final = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 Sample = tuple[str, float]
-"""Labels as `labels` returns them, and the value."""
+"""A label string, as returned by `labels`, and a value."""
 _SAMPLES_PER_STEP: Final = 200
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
 def labels(**pairs: object) -> str:
-    """The text of labels."""
+    """Format labels, for example as `{topic="orders"}`."""
     return "{" + ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in pairs.items()) + "}"
 
 
@@ -32,24 +32,25 @@ def value_text(value: float) -> str:
 
 
 class Page:
-    """Collects the text of a response. `write` gets it in pieces, and returns a reply if it has to wait.
+    """Formats one scrape response. `write` receives it in chunks, and returns a reply to wait for if its buffer is
+    full.
 
-    Several names for the same samples serve several families of dashboards. The type follows from the name: `_total`
-    ends the name of a counter, and Kafka's own names with `persec` are untyped, as its exporter has them.
+    A metric can have several names, for different families of dashboards. The name determines the type: names that end
+    in `_total` are counters, and those that end in `persec` are untyped, as in the JMX exporter.
     """
 
     def __init__(self, write: Callable[[bytes], Reply[None] | None], *, is_open_metrics: bool) -> None:
         self._write, self._is_open_metrics = write, is_open_metrics
 
     def add(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample] | float) -> None:
-        """Add a metric with few samples; a number is a single one without labels."""
+        """Write a metric that has few samples. A plain number is a single sample without labels."""
         found = [("", float(samples))] if isinstance(samples, int | float) else list(samples)
         for name in (names,) if isinstance(names, str) else names:
             if found:
                 self._write((self._head(name, text) + _lines(name, found)).encode("utf-8", "replace"))
 
     def add_many(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample]) -> Work[None]:
-        """Add a metric in steps."""
+        """Write a metric that has many samples, yielding to the event loop between chunks."""
         known = list(samples) if isinstance(names, tuple) else samples
         for name in (names,) if isinstance(names, str) else names:
             head = self._head(name, text)
@@ -58,7 +59,7 @@ class Page:
                 head = ""
 
     def add_summary(self, name: str, text: str, samples: Iterable[tuple[str, str, float]]) -> None:
-        """Add the counts and sums of a summary: suffix, labels, value."""
+        """Write a summary's counts and sums. Each sample is (name suffix, labels, value)."""
         lines = "".join(f"{name}_{suffix}{labelled} {value_text(value)}\n" for suffix, labelled, value in samples)
         self._write(f"# HELP {name} {text}\n# TYPE {name} summary\n{lines}".encode())
 

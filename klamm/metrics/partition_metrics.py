@@ -1,4 +1,4 @@
-"""The metrics of single partitions and their logs. They are most of a page, so they are written in steps."""
+"""Per-partition and per-log metrics. They make up most of a scrape, so they are written incrementally."""
 
 from __future__ import annotations
 
@@ -62,7 +62,10 @@ _LED: Final[tuple[tuple[str, str, Callable[[Partition], float]], ...]] = (
 
 
 class PartitionMetrics:
-    """As every broker is scraped, each partition is shown by its leader only; its log by all brokers that have it."""
+    """Partition metrics are reported only by the leader, to avoid duplicates.
+
+    Log metrics are reported by every replica.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -104,7 +107,7 @@ class PartitionMetrics:
         yield from page.add_many("kafka_topic_partitions", "Partitions of a topic", counts)
 
     def _write_brokers(self, page: Page) -> None:
-        """The broker with the lowest id shows all of them."""
+        """Write the list of running brokers. Only the broker with the lowest id does so, to avoid duplicates."""
         brokers = [each for each in self._broker.metadata.image.cluster.brokers.values() if not each.fenced]
         if min((each.broker_id for each in brokers), default=-1) != self._broker.node_id:
             return

@@ -45,7 +45,7 @@ class ProcessMetrics:
             self._collecting_ms += self._clock.monotonic_ms() - self._collection_start_ms
 
     def write(self, page: Page) -> None:
-        """Must be called on the thread of the event loop."""
+        """Write the process metrics. Must run on the event loop's thread, whose CPU time it measures."""
         idle = max(1.0 - self._rates.per_second("loop", thread_time() - self._loop_start_s), 0.0)
         text = "The share of time in which the event loop is idle"
         page.add("kafka_network_socketserver_networkprocessoravgidle_percent", text, idle)

@@ -1,4 +1,4 @@
-"""Rates of values that only grow, over about a minute."""
+"""Computes per-second rates of counters over a window of about one minute."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ if TYPE_CHECKING:
 
 _WINDOW_MS: Final = 60_000.0
 QUANTILES: Final = (("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999))
-"""Those of Kafka, as labels and as numbers."""
+"""The quantiles that Kafka reports, as (label, number)."""
 
 
 class Rates:
-    """Remembers the values of former scrapes, so that nothing has to run between them."""
+    """Computes rates from the values seen by earlier scrapes, so no timer has to run between scrapes."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -22,7 +22,7 @@ class Rates:
         self._known: dict[str, deque[tuple[float, float]]] = {}
 
     def per_second(self, name: str, value: float) -> float:
-        """The growth of a value that was 0 at the start."""
+        """Record a counter's current value, and return its rate per second. Counters must be 0 at startup."""
         now_ms = self._clock.monotonic_ms()
         known = self._known.setdefault(name, deque([(self._start_ms, 0.0)]))
         while len(known) > 1 and known[1][0] <= now_ms - _WINDOW_MS:
@@ -34,5 +34,5 @@ class Rates:
 
 
 def quantile(ordered: list[float], share: float) -> float:
-    """The smallest value that is not below `share` of all; 0 if there are none."""
+    """Return the `share` quantile (0 to 1) of a sorted list, or 0 if the list is empty."""
     return ordered[min(int(len(ordered) * share), len(ordered) - 1)] if ordered else 0.0

@@ -1,7 +1,7 @@
-"""Times and errors of requests, from a sample of them.
+"""Request latencies and error counts, measured on a sample of the requests.
 
-After a hundred requests, measuring pauses for four seconds. So a quiet broker measures almost all of them, and a busy
-one does not become slower. The number of requests is always exact.
+After 100 requests, sampling pauses for four seconds. So a quiet broker measures almost every request, and a busy broker
+is not slowed down. Request counts are always exact.
 """
 
 from __future__ import annotations
@@ -26,17 +26,22 @@ _PAUSE_MS: Final = 4000.0
 _PER_PERIOD: Final = 100
 _KEPT: Final = 1000
 _CODES_MAX: Final = 64
-"""The number of elements whose errors are read in one response."""
+"""The maximum number of nested structs in a response to check for an error code."""
 
 
 def request_names(api_key: int, *, by_follower: bool) -> tuple[str, ...]:
-    """Kafka's names for a request in its metrics. Fetch has two."""
+    """Return the names under which Kafka's metrics count a request.
+
+    A Fetch also counts as FetchConsumer or FetchFollower.
+    """
     name = APIS[api_key].name
     return (name, "FetchFollower" if by_follower else "FetchConsumer") if api_key == FETCH else (name,)
 
 
 class Times:
-    """The last samples of one kind of request, in milliseconds: the handler's time, and the wait after it."""
+    """The latest latencies of one request type in ms: time in the handler (local), and time waiting afterwards
+    (remote).
+    """
 
     def __init__(self) -> None:
         self.local: deque[float] = deque(maxlen=_KEPT)
@@ -50,23 +55,25 @@ class Times:
 
 
 class RequestSamples:
-    """An `Observer` of the first requests of each period."""
+    """An `Observer` that samples the first requests of each period."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._counts, self._clock = broker, broker.request_counts, broker.clock
         self.times = {name: Times() for name in ("Produce", "FetchConsumer", "FetchFollower")}
-        """By request: those that dashboards show, and all others that were made."""
+        """Latencies by request name. The names that dashboards need are always present; others are added on
+        first use.
+        """
         self.errors: dict[tuple[str, str], int] = {}
-        """(request, error) -> their number, scaled up if not all requests were measured."""
+        """(request, error) -> count, extrapolated from the sample."""
         self._measured: dict[str, int] = {}
         self._failed: dict[tuple[str, str], int] = {}
         self._counted: dict[str, int] = {}
-        """The requests until the last period."""
+        """The request totals at the last `settle` call."""
         self._left = 0
         self._timer: Timer | None = None
 
     def begin(self) -> None:
-        """Measure the next requests."""
+        """Start a sampling period."""
         self._timer = None
         self._left = _PER_PERIOD
         self._broker.observe(self, True)
@@ -77,7 +84,7 @@ class RequestSamples:
         self._broker.observe(self, False)
 
     def requests(self) -> dict[str, int]:
-        """How many there were since the start, by name."""
+        """Return the number of requests since startup, by request name."""
         totals: dict[str, int] = {}
         for (key, _, by_follower), count in self._counts.by_key.items():
             for name in request_names(key, by_follower=by_follower):
@@ -85,7 +92,7 @@ class RequestSamples:
         return totals
 
     def settle(self) -> None:
-        """Add the errors of the last requests to `errors`."""
+        """Extrapolate the errors sampled since the last call, and add them to `errors`."""
         totals = self.requests()
         for (name, error), failed in self._failed.items():
             share = max((totals[name] - self._counted.get(name, 0)) / max(self._measured[name], 1), 1.0)
@@ -117,7 +124,7 @@ class RequestSamples:
 
 
 def first_error(response: Struct) -> int:
-    """The error code of a response, or the first one of its elements."""
+    """Return a response's top-level error code, or else an error code from its nested structs, or NONE."""
     left = _CODES_MAX
     structs: list[Any] = [response]
     while structs and left:

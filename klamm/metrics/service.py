@@ -1,4 +1,4 @@
-"""`/metrics` as a service of a broker."""
+"""The HTTP service that serves `/metrics`."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ log = logging.getLogger(__name__)
 
 _DASHBOARD: Final = "/metrics/grafana.json"
 _STREAMED_FROM: Final = 2000
-"""With more partitions, the page is sent while it is written."""
+"""With more partitions than this, the response is streamed instead of buffered."""
 
 
 class MetricsService(HttpService):
-    """`services`: those whose requests are shown as well, by name."""
+    """Serves the metrics. `services` holds the other HTTP services, by name, whose metrics are included."""
 
     title = "metrics"
     paths = frozenset({"metrics"})
@@ -113,7 +113,7 @@ class MetricsService(HttpService):
         except Exception:
             log.exception("a page of metrics is incomplete")
         finally:
-            body.abort()  # unless it is closed
+            body.abort()  # does nothing after close()
 
     def _write_page(
         self, is_open_metrics: bool, is_compressed: bool, write: Callable[[bytes], Reply[None] | None]

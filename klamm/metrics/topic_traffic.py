@@ -1,4 +1,4 @@
-"""What clients have written and read, by topic, from the counters of the partitions."""
+"""Per-topic produce and fetch traffic, summed from the partitions' counters."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from klamm.server.replication.replica_index import ReplicaIndex
 
 Totals = list[int]
-"""In the order of `COLUMNS`."""
+"""One counter for each entry of `COLUMNS`."""
 COLUMNS: Final = (
     ("messagesin", "Records appended to partitions that this broker leads"),
     ("bytesin", "Bytes of the appended batches"),
@@ -26,25 +26,27 @@ _PARTITIONS_PER_STEP: Final = 200
 
 
 class TopicTraffic:
-    """Partitions count from the moment when this broker leads them. Their totals are kept when it resigns."""
+    """Sums traffic by topic. A partition's counters start when this broker becomes leader, and are kept when it
+    resigns.
+    """
 
     def __init__(self, replicas: ReplicaIndex) -> None:
         self._replicas = replicas
         self._before: dict[str, Totals] = {}
-        """Of partitions that this broker no longer leads."""
+        """Per-topic totals of the partitions that this broker no longer leads."""
         self._of_deleted: Totals = [0] * len(COLUMNS)
 
     def resigned(self, partition: Partition) -> None:
-        """This broker no longer leads the partition."""
+        """Save the counters of a partition that this broker no longer leads."""
         _add(self._before.setdefault(partition.topic, [0] * len(COLUMNS)), _counts(partition))
 
     def deleted(self, topics: Iterable[str]) -> None:
-        """The broker's sums keep what deleted topics had."""
+        """Drop deleted topics, but keep their traffic in the broker-wide totals."""
         for topic in topics:
             _add(self._of_deleted, self._before.pop(topic, ()))
 
     def totals(self) -> Work[tuple[Totals, dict[str, Totals]]]:
-        """Those of the broker, and by topic."""
+        """Return the broker-wide totals and the totals by topic."""
         by_topic = {topic: list(totals) for topic, totals in self._before.items()}
         for part in in_parts(list(self._replicas), _PARTITIONS_PER_STEP):
             for partition in part:

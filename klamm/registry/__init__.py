@@ -1,5 +1,5 @@
-"""The Schema Registry has Confluent's HTTP API and record format. It is imported only if it is switched on.
+"""A Schema Registry with Confluent's HTTP API and storage format. It is imported only if it is enabled.
 
-Begin with `state.py`, which applies the records of `_schemas`. `schema_store.py` runs the commands on that topic's
-leader, and `remote_store.py` elsewhere if the leader has no registry.
+Begin with `state.py`, which builds the state from the records of the topic `_schemas`. `schema_store.py` executes
+commands on that topic's leader. If the leader runs no registry, `remote_store.py` executes them on another node.
 """

@@ -1,4 +1,4 @@
-"""Confluent's HTTP API."""
+"""The HTTP layer of the Schema Registry: routing, content negotiation and error responses."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _BODY_TYPES: Final = (*_TYPES, "application/octet-stream")
 _STORE_CODES: Final = {
     kafka_errors.REQUEST_TIMED_OUT: STORE_TIMED_OUT,
     kafka_errors.NOT_COORDINATOR: NO_PRIMARY,  # the request had no effect
-    kafka_errors.NOT_LEADER_OR_FOLLOWER: FORWARDING_FAILED,  # it was under way
+    kafka_errors.NOT_LEADER_OR_FOLLOWER: FORWARDING_FAILED,  # the request was in flight, and may have taken effect
 }
 _EXPECTED: Final = (RegistryError, KafkaError, RecursionError)
 
@@ -46,17 +46,17 @@ class Store(Protocol):
         parses: bool = False,
         reads_all: bool = False,
     ) -> Any | Reply[Any]:
-        """Run `command(operations, current time)`. The response waits until its records are committed.
+        """Run `command(operations, current time)`, and return its response once its records are committed.
 
-        `body_bytes` is the size of the request. What can take long: `parses` is whether the command may parse schemas,
-        and `reads_all` whether it goes over all of them. Raises KafkaError if this node cannot execute the command, and
-        the errors of the command.
+        The keyword arguments tell the store whether the command may be slow: `body_bytes` is the request size, `parses`
+        means that it may parse schemas, and `reads_all` that it iterates over all schemas. Raises KafkaError if this
+        node cannot execute the command, as well as any error of the command itself.
         """
         ...
 
 
 class RegistryApi:
-    """The handler for the HTTP server."""
+    """The Schema Registry's HTTP handler."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -65,7 +65,10 @@ class RegistryApi:
             self._routes.add(method, template, operation)
 
     def changes(self, request: Request) -> bool:
-        """Whether a request can change anything. Lookups and compatibility tests are POST requests, too."""
+        """Return whether a request can modify the registry.
+
+        Lookups and compatibility checks are read-only POST requests.
+        """
         if request.method in ("GET", "HEAD", "OPTIONS"):
             return False
         try:
@@ -122,7 +125,7 @@ class RegistryApi:
 
 
 def _accepted_type(accept: str) -> str | None:
-    """The first of our types that the client accepts with the highest quality."""
+    """Choose the supported media type with the highest quality in an Accept header, or return None."""
     best: tuple[float, str] | None = None
     for part in accept.lower().split(","):
         wanted, *parameters = (piece.strip() for piece in part.split(";"))
@@ -160,6 +163,6 @@ def _failed(error: RegistryError | KafkaError | RecursionError, content_type: st
 
 
 def error_response(code: int, message: str, content_type: str | None = V1) -> Response:
-    """The response for a code of Confluent's registry, or an HTTP status."""
+    """Build an error response. `code` is one of Confluent's five-digit error codes, or a plain HTTP status."""
     body = compact_json({"error_code": code, "message": message}).encode("utf-8", "replace")
     return Response(code if code < 1000 else code // 100, body, content_type)

@@ -1,4 +1,4 @@
-"""Associations of subjects with resources, such as topics. New serializers ask for them first."""
+"""Associations between subjects and resources such as topics. Recent serializers query them to find the subject."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _LIFECYCLES: Final = ("STRONG", "WEAK")
 
 
 def find(state: RegistryState, wanted: Json) -> list[Json]:
-    """The associations whose properties are equal to all of `wanted` that are not empty."""
+    """Return the associations that match all non-empty properties of `wanted`."""
     found = []
     for association, created_ms, updated_ms in state.associations.values():
         if all(association.get(name) == value for name, value in wanted.items() if value):
@@ -30,7 +30,7 @@ def find(state: RegistryState, wanted: Json) -> list[Json]:
 
 
 def associate(state: RegistryState, tree: Json, now_ms: int) -> Decision[Json, RegistryRecord]:
-    """Create the associations of one resource. The response has those that are new or changed."""
+    """Create a resource's associations. The response lists those that are new or changed."""
     resource = {name: str(tree.get(name) or "") for name in _RESOURCE}
     resource["resourceType"] = resource["resourceType"] or "topic"
     if not (resource["resourceName"] and resource["resourceId"]):

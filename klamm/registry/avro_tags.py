@@ -15,7 +15,10 @@ _TAGS: Final = "confluent:tags"
 
 
 def with_tags(stored: StoredSchema, latest: StoredSchema | None, tree: Json) -> Draft:
-    """The schema of the next version, with the changes of a request. Raises RegistryError."""
+    """Apply a request's tag changes to a stored schema, and return the draft of the next version.
+
+    Raises RegistryError.
+    """
     if stored.content.kind != "AVRO":
         raise invalid_schema(f"tags can only be changed in AVRO schemas, and this one is {stored.content.kind}")
     schema = read_json(stored.content.text)
@@ -50,7 +53,7 @@ def _change(schema: Any, change: Any, is_added: bool) -> None:
 
 
 def _find(schema: Any, name: str, space: str) -> Json | None:
-    """The definition of a record by its full name."""
+    """Find a record definition by its full name. `space` is the enclosing namespace."""
     if isinstance(schema, list):
         return next((found for branch in schema if (found := _find(branch, name, space)) is not None), None)
     if not isinstance(schema, dict):

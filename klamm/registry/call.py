@@ -1,4 +1,4 @@
-"""One request to the API: its parameters in the terms of the registry."""
+"""Parses a request's path and query parameters into subjects, contexts and ids."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ _CONTEXT_PATH = "/contexts/"
 
 
 class Call:
-    """`context`: that of the path, which begins with `/contexts/.NAME` if it is not the default one."""
+    """One request to the Schema Registry.
+
+    `context` comes from the path prefix `/contexts/.NAME`, or is the default one.
+    """
 
     __slots__ = ("_body", "_parameters", "context", "now_ms", "path")
 
@@ -24,7 +27,7 @@ class Call:
         self.context, self.now_ms = context, now_ms
 
     def body(self) -> Json:
-        """Raises RegistryError."""
+        """Parse the body as a JSON object. Raises RegistryError if it is invalid."""
         return read_object(self._body)
 
     def text(self, name: str, default: str = "") -> str:
@@ -34,7 +37,10 @@ class Call:
         return self._parameters.get(name, "").lower() == "true"
 
     def number(self, name: str, default: int) -> int:
-        """Raises RegistryError with the status of Confluent's registry, 404."""
+        """Return an integer parameter.
+
+        An invalid one raises RegistryError with status 404, as in Confluent's registry.
+        """
         return _number(self._parameters.get(name) or str(default))
 
     @property
@@ -48,12 +54,12 @@ class Call:
 
     @property
     def scope(self) -> str:
-        """The subject or context of a configuration; empty for the default context."""
+        """The subject or context that a config or mode request applies to; empty for the default context."""
         return self.subject if "subject" in self.path else context_scope(self.context)
 
     @property
     def wanted_subject(self) -> str:
-        """The parameter `subject`, which can name only a context."""
+        """The query parameter `subject`. It may be just a context, such as `:.east:`."""
         return self._qualified(self.text("subject"))
 
     @property
@@ -69,7 +75,7 @@ class Call:
         return join_subject(self.context, subject)
 
     def page(self, items: list[object]) -> list[object]:
-        """The part of a list that `offset` and `limit` select. Raises RegistryError."""
+        """Apply the parameters `offset` and `limit` to a list. Raises RegistryError if they are invalid."""
         offset, limit = self.number("offset", 0), self.number("limit", -1)
         if offset < 0:
             raise RegistryError(422, f"offset must not be negative: {offset}")
@@ -83,7 +89,7 @@ def _number(text: str) -> int:
 
 
 def split_context(path: str) -> tuple[str, str]:
-    """The context of a path, and the path in it: `/contexts/.east/subjects` is `/subjects` in `.east`."""
+    """Split a path into its context and the rest: `/contexts/.east/subjects` becomes `.east` and `/subjects`."""
     if not path.startswith(_CONTEXT_PATH):
         return DEFAULT_CONTEXT, path
     name, slash, rest = path[len(_CONTEXT_PATH) :].partition("/")

@@ -1,4 +1,4 @@
-"""Deletes versions, subjects and contexts: first softly, then permanently."""
+"""Deletes versions, subjects and contexts. A version must be soft-deleted before it can be deleted permanently."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def delete_subject(
     state: RegistryState, subject: str, now_ms: int, *, permanent: bool
 ) -> Decision[list[int], RegistryRecord]:
-    """The response has the deleted versions."""
+    """Soft-delete or permanently delete a subject. The response lists the deleted versions."""
     everything, live = state.versions(subject, deleted=True), state.versions(subject)
     if not everything:
         raise subject_not_found(subject)
@@ -55,7 +55,7 @@ def delete_subject(
 def delete_version(
     state: RegistryState, subject: str, version: int, now_ms: int, *, permanent: bool
 ) -> Decision[int, RegistryRecord]:
-    """Version -1 is the latest one. The response has the number of the version."""
+    """Soft-delete or permanently delete a version (-1 for the latest). The response is the version number."""
     latest = state.latest(subject)
     schema = latest if version == -1 else state.version(subject, version, deleted=True)
     if schema is None:

@@ -1,4 +1,4 @@
-"""The errors of the API, with Confluent's codes and texts."""
+"""The API's errors, with Confluent's codes and messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forwards requests to the primary, the registry of the broker that leads `_schemas`, if it has one."""
+"""Forwards requests to the primary: the registry on the broker that leads `_schemas`, if that broker runs one."""
 
 from __future__ import annotations
 
@@ -21,21 +21,25 @@ if TYPE_CHECKING:
 FORWARDED: Final = "x-forward"
 """The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""
 SENDER: Final = "x-klamm-sender"
-"""The node that has forwarded a request. If the leader is on the same machine, the guessed port can be its own."""
+"""The id of the forwarding node.
+
+It detects loops: on a shared machine, the leader's guessed port can be the sender's.
+"""
 ABSENT_MS: Final = 30_000.0
-"""For how long a leader is assumed to have no registry, unless the leader epoch changes."""
+"""How long to remember that a leader runs no registry. A new leader epoch resets this."""
 WAIT_MS: Final = 15_000.0
-"""How long a request waits for a primary, such as during an election."""
+"""How long a request waits for a primary, for example during an election."""
 RETRY_MS: Final = 20.0
 _LOOP_DETECTED: Final = 508
 HERE: Final = Address("", 0)
-"""The address of this node."""
+"""A sentinel address for this node."""
 
 
 def _can_repeat(request: Request, result: Response | Exception) -> bool:
-    """Whether to send a request again: it has had no effect, or the effect is the same.
+    """Return whether a request failed and is safe to retry, because it had no effect or is idempotent.
 
-    A schema that is registered twice has one id. Deletions and changes of tags give another response the second time.
+    Registering a schema twice yields the same id. Deletions and tag changes are not idempotent: they respond
+    differently the second time.
     """
     is_idempotent = request.method != "DELETE" and not request.path.endswith("/tags")
     if isinstance(result, Response):
@@ -45,14 +49,15 @@ def _can_repeat(request: Request, result: Response | Exception) -> bool:
 
 
 def _is_absent(result: Response | Exception) -> bool:
-    """Whether a forwarded request has reached no other registry."""
+    """Return whether forwarding failed because no other registry listens at the address."""
     return result.status == _LOOP_DETECTED if isinstance(result, Response) else isinstance(result, NotSentError)
 
 
 class Forwarding:
-    """A step of the HTTP server. `primary` returns an address, `HERE`, or None if the topic has no leader yet.
+    """HTTP middleware that forwards requests to the primary.
 
-    This node serves a request itself if nothing listens at that address, as with a Kafka node.
+    `primary` returns the primary's address, `HERE`, or None if `_schemas` has no leader yet. If nothing listens at that
+    address, for example because the leader is an Apache Kafka broker, this node serves the request itself.
     """
 
     def __init__(

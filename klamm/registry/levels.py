@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 def incompatibilities(
     parser: SchemaParser, content: SchemaContent, schema: ParsedSchema, earlier: Sequence[StoredSchema], config: Json
 ) -> list[str]:
-    """Why a schema must not follow `earlier` versions, the oldest first; empty if it can.
+    """Check a schema against the `earlier` versions (oldest first), and return the incompatibilities, if any.
 
-    `schema` is the parsed `content`.
+    `schema` is the parsed form of `content`.
     """
     level = str(config["compatibilityLevel"])
     earlier = _in_group(content, earlier, config.get("compatibilityGroup"))
@@ -48,7 +48,9 @@ def incompatibilities(
 
 
 def _in_group(content: SchemaContent, earlier: Sequence[StoredSchema], group: str | None) -> Sequence[StoredSchema]:
-    """With a compatibility group, only versions with the same value of that metadata property are compared."""
+    """Select the versions in the same compatibility group, that is, with the same value of the metadata property
+    `group`.
+    """
     if not group:
         return earlier
     value = metadata_property(content, group)

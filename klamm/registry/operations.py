@@ -21,11 +21,11 @@ from klamm.schemas.json_text import compact_json
 from klamm.schemas.parsed import InvalidSchemaError, is_descriptor
 
 CONFLUENT_RELEASE: Final = "8.3.1"
-"""The release whose behaviour this registry has. Clients can ask for it."""
+"""The Confluent release that this registry imitates, and reports to clients."""
 
 
 class RawText(str):
-    """A response that is a text already, such as that of a schema."""
+    """A response body that is sent as is, without JSON encoding, such as a schema's text."""
 
     __slots__ = ()
 
@@ -34,7 +34,7 @@ Result: TypeAlias = Decision[Any, RegistryRecord]
 
 
 class Operations:
-    """Each method decides on the response to a call, and on records."""
+    """One method per API route. Each returns a `Decision`: the response, and the records to append to `_schemas`."""
 
     def __init__(self, state: RegistryState, cluster_id: str = "") -> None:
         self._state, self._cluster_id = state, cluster_id
@@ -84,7 +84,8 @@ class Operations:
         draft, subject = read_draft(call.body()), self._subject(call)
         decision = self._registration.register(subject, draft, call.now_ms, is_normal=call.flag("normalize"))
         if draft.content.kind == "PROTOBUF" and is_descriptor(draft.content.text):
-            # Clients that send descriptors keep the schema of the response, and expect one there, too.
+            # Clients that send a serialized descriptor cache the response's schema, and expect it to be a descriptor
+            # too.
             return decision.map(lambda response: {**response, "schema": draft.content.text})
         return decision
 
@@ -149,7 +150,7 @@ class Operations:
         if call.text("ruleType"):
             found = []  # no schema has rules
         rows = [schema.to_json() for schema in call.page([*found]) if isinstance(schema, StoredSchema)]
-        return Decision(RawText(compact_json(rows)))  # can have many megabytes: not on the event loop
+        return Decision(RawText(compact_json(rows)))  # can be many megabytes, so encode it here, off the event loop
 
     def schema(self, call: Call) -> Result:
         response = self._formatted(self._with_id(call), call)
@@ -200,7 +201,7 @@ class Operations:
             return schema.content.text
         try:
             return self._parser.parse(schema.content, schema.subject).formatted(form)
-        except InvalidSchemaError as error:  # one that was imported, or written by another program
+        except InvalidSchemaError as error:  # the schema was imported, or written by another program
             raise invalid_schema(f"Version {schema.version} of {schema.subject} is not valid: {error}") from None
 
     # --- configurations, modes, contexts
@@ -244,7 +245,7 @@ class Operations:
         return associations.dissociate(self._state, self._association(call), call.now_ms)
 
     def _association(self, call: Call) -> Json:
-        """The properties that the path and the parameters select."""
+        """Build the association filter from the path and the query parameters."""
         wanted: Json = {name: call.text(name) for name in ("resourceType", "associationType", "lifecycle")}
         if "subject" in call.path:
             return {**wanted, "subject": call.subject}

@@ -16,7 +16,7 @@ LATEST: Final = -1
 
 
 def version_number(text: str) -> int:
-    """The version in a path: a number, or -1 for `latest`. Raises RegistryError."""
+    """Parse the version in a path. `latest` becomes -1. Raises RegistryError if the version is invalid."""
     stripped = text.strip()
     if stripped.lower() == "latest" or stripped == "-1":
         return LATEST
@@ -42,7 +42,10 @@ def subjects(state: RegistryState, prefix: str, *, deleted: bool, only_deleted: 
 def versions(
     state: RegistryState, subject: str, *, deleted: bool, only_deleted: bool, marks_deleted: bool
 ) -> list[int]:
-    """The numbers of a subject's versions. `marks_deleted`: those of soft-deleted ones are negative."""
+    """Return a subject's version numbers.
+
+    With `marks_deleted`, soft-deleted versions are included as negative numbers.
+    """
     if not state.versions(subject, deleted=deleted or only_deleted):
         raise subject_not_found(subject)
     found = state.versions(subject, deleted=deleted or only_deleted or marks_deleted)
@@ -54,7 +57,7 @@ def versions(
 
 
 def schema_version(state: RegistryState, subject: str, version: int, *, deleted: bool) -> StoredSchema:
-    """A version of a subject. One without a context is searched for in all contexts. Raises RegistryError."""
+    """Return a version of a subject, or raise RegistryError. An unqualified subject is looked up in all contexts."""
     context, name = split_subject(subject)
     others = sorted(state.contexts) if context == DEFAULT_CONTEXT else []
     for candidate in (subject, *(join_subject(other, name) for other in others)):
@@ -79,7 +82,7 @@ def schemas(state: RegistryState, prefix: str, *, deleted: bool, only_latest: bo
 
 
 def schema_with_id(state: RegistryState, schema_id: int, subject: str) -> StoredSchema | None:
-    """A version with an id, that of `subject` if it has one. The context is that of `subject`."""
+    """Find a schema by id in the context of `subject`, preferring a version of `subject` itself."""
     context, name = split_subject(subject)
     for candidate in (context, *(sorted(state.contexts) if context == DEFAULT_CONTEXT and name else ())):
         known = state.with_id_in(join_subject(candidate, name), schema_id)
@@ -91,12 +94,12 @@ def schema_with_id(state: RegistryState, schema_id: int, subject: str) -> Stored
 
 
 def versions_with_schema(state: RegistryState, schema_id: int, subject: str, *, deleted: bool) -> list[StoredSchema]:
-    """One version per subject with the schema of an id. Raises RegistryError."""
+    """Return one version from each subject that has the schema with this id. Raises RegistryError for an unknown id."""
     schema = schema_with_id(state, schema_id, subject)
     if schema is None:
         raise schema_not_found()
     context = split_subject(schema.subject)[0]
-    # An import can give one schema several ids: the last one counts.
+    # An import can give one schema several ids; the latest id wins.
     current_id = state.id_of(context, schema.content)
     found = state.with_id(context, schema.id if current_id is None else current_id)
     return [stored for stored in found if deleted or not stored.is_deleted]
@@ -109,7 +112,7 @@ def referencing_ids(state: RegistryState, subject: str, version: int, *, deleted
 
 
 def schema_with_guid(state: RegistryState, guid: str) -> list[tuple[str, StoredSchema]]:
-    """A schema for each context that has it. Raises RegistryError if there is none."""
+    """Return (context, schema) for each context that has this guid. Raises RegistryError if there is none."""
     found = list(state.with_guid(guid))
     if not found:
         raise schema_not_found(guid)
@@ -117,7 +120,7 @@ def schema_with_guid(state: RegistryState, guid: str) -> list[tuple[str, StoredS
 
 
 def schema_with_metadata(state: RegistryState, subject: str, wanted: dict[str, str], *, deleted: bool) -> StoredSchema:
-    """The latest version whose metadata have these properties."""
+    """Return the latest version whose metadata has the `wanted` properties."""
     for schema in reversed(state.versions(subject, deleted=deleted)):
         properties = (schema.content.metadata or {}).get("properties") or {}
         if all(properties.get(name) == value for name, value in wanted.items()):

@@ -17,13 +17,16 @@ from klamm.tuples import NamedTuple
 TOPIC: Final = "_schemas"
 _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
-"""A header of schemas that are not `is_former`. Confluent's registry ignores headers, and compaction keeps them."""
+"""A header on all schema records except `is_former` ones.
+
+Confluent's registry ignores headers; compaction keeps them.
+"""
 _EXACT_ESCAPES: Final = ("klamm.text", b"3")
-"""A second header, for `has_exact_escapes`. Earlier releases look for the first one."""
+"""The header for `has_exact_escapes`. It is added next to `_CURRENT_TEXT`, which earlier klamm releases look for."""
 
 
 class RegistryRecord(NamedTuple):
-    """A parsed record. `value` None: a tombstone."""
+    """A parsed record of `_schemas`. `value` is None for a tombstone."""
 
     key: Json
     value: Json | None
@@ -38,7 +41,7 @@ class RegistryRecord(NamedTuple):
 
 
 def decode_record(record: Record) -> RegistryRecord:
-    """Raises ValueError."""
+    """Parse a record of `_schemas`. Raises ValueError unless its key and value are JSON objects."""
     decoded_key = json.loads(record.key or b"")
     decoded_value = None if record.value is None else json.loads(record.value)
     if not isinstance(decoded_key, dict) or not isinstance(decoded_value, dict | None):
@@ -71,17 +74,20 @@ def _schema_key(subject: str, version: int) -> Json:
 
 
 def delete_subject_record(subject: str, version: int, now_ms: int) -> RegistryRecord:
-    """Soft-deletes all versions up to `version`."""
+    """Build the record that soft-deletes all versions up to `version`."""
     return RegistryRecord(_subject_key("DELETE_SUBJECT", subject), {"subject": subject, "version": version}, now_ms)
 
 
 def clear_subject_record(subject: str, now_ms: int) -> RegistryRecord:
-    """Forgets the soft-deleted versions of a subject, before an import."""
+    """Build the record that purges a subject's soft-deleted versions before an import."""
     return RegistryRecord(_subject_key("CLEAR_SUBJECT", subject), {"subject": subject}, now_ms)
 
 
 def config_record(scope: str, config: Json | None, now_ms: int) -> RegistryRecord:
-    """`scope`: a subject, a context, or empty for the default context. `config` None removes it."""
+    """Build a config record, or a tombstone if `config` is None.
+
+    `scope` is a subject, a context, or "" (default context).
+    """
     return RegistryRecord(_subject_key("CONFIG", scope), _scoped(scope, config), now_ms)
 
 
@@ -104,7 +110,10 @@ def context_record(context: str, now_ms: int, *, exists: bool = True) -> Registr
 
 
 def association_record(association: Json, now_ms: int, *, exists: bool = True) -> RegistryRecord:
-    """`association`: with the properties and order of its value."""
+    """Build an association record or its tombstone.
+
+    `association` is stored as the value unchanged, including key order.
+    """
     names = ("resourceName", "resourceNamespace", "resourceType", "associationType", "subject")
     key = {"keytype": "ASSOC", "tenant": _TENANT, **{name: association[name] for name in names}, "magic": 0}
     return RegistryRecord(key, association if exists else None, now_ms)
@@ -114,7 +123,7 @@ def association_record(association: Json, now_ms: int, *, exists: bool = True) -
 
 
 def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool, has_exact_escapes: bool) -> StoredSchema:
-    """The schema of a value, which may be from an older release. Raises KeyError, TypeError, ValueError."""
+    """Convert a schema record's value, possibly from an older release. Raises KeyError, TypeError or ValueError."""
     references = tuple(
         Reference(str(row["name"]), str(row["subject"]), int(row["version"])) for row in value.get("references") or ()
     )
@@ -139,7 +148,7 @@ def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool, has_exact_
 
 
 def checked_metadata(value: Json, name: str) -> Json | None:
-    """The metadata in a value. Raises ValueError if requests could not use them."""
+    """Return the metadata in `value[name]`, or None. Raises ValueError if it is malformed."""
     metadata = value.get(name)
     if metadata is None:
         return None

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Draft(NamedTuple):
-    """A schema in a request. `id` and `version` are for imports."""
+    """A schema as submitted in a request. `id` and `version` are used for imports."""
 
     content: SchemaContent
     id: int = -1
@@ -33,7 +33,7 @@ class Draft(NamedTuple):
 
 
 class _Canonical(NamedTuple):
-    """`content` has the text to store."""
+    """A parsed schema. `content` has the canonical text, which is what gets stored."""
 
     content: SchemaContent
     parsed: ParsedSchema
@@ -41,7 +41,7 @@ class _Canonical(NamedTuple):
 
 
 class Registration:
-    """Commands and queries for the schemas of one state."""
+    """Registers schemas, looks them up and checks their compatibility, against one `RegistryState`."""
 
     def __init__(self, state: RegistryState, parser: SchemaParser) -> None:
         self._state, self._parser = state, parser
@@ -49,7 +49,7 @@ class Registration:
     def register(
         self, subject: str, draft: Draft, now_ms: int, *, is_normal: bool = False
     ) -> Decision[Json, RegistryRecord]:
-        """The response has the schema's id and version; those that it has already, if the subject has this schema."""
+        """Register a schema, and respond with its id and version. If the subject already has it, nothing is written."""
         state = self._state
         if split_subject(subject)[1] in ("__GLOBAL", "__EMPTY"):
             raise RegistryError(errors.INVALID_SUBJECT, f"The specified subject '{subject}' is not a valid.")
@@ -76,13 +76,13 @@ class Registration:
         stored = StoredSchema(
             subject, self._next_version(subject, draft), self._next_id(subject, draft, schema), schema.content
         )
-        # Only a text with what looks like an escape needs the mark.
+        # The marker is only needed if the text contains something that looks like a Unicode escape.
         is_exact = not schema.is_former and "\\\\u00" in schema.content.text
         stored = replace(stored, timestamp_ms=now_ms, is_former=schema.is_former, has_exact_escapes=is_exact)
         return Decision(_response(stored), self._records(stored, is_import))
 
     def _without_text(self, subject: str, draft: Draft) -> Draft:
-        """A request without a schema changes only what it has: the rest is from the latest version."""
+        """Complete a request that has no schema text from the latest version, so that only the metadata changes."""
         latest = self._state.latest(subject)
         if latest is None:
             raise invalid_schema("Empty schema")
@@ -129,7 +129,7 @@ class Registration:
     def look_up(
         self, subject: str, content: SchemaContent, *, is_normal: bool, deleted: bool
     ) -> tuple[StoredSchema, Json]:
-        """The version of a subject that has a schema, and the response. Raises RegistryError if there is none."""
+        """Find the subject's version that has this schema, and return it with the response. Raises RegistryError."""
         if content.text.strip():
             for candidate in self._in_contexts(subject):
                 schema = self._canonical(subject, content, is_normal, is_new=False, stored_in=candidate)
@@ -142,7 +142,10 @@ class Registration:
         raise schema_not_found()
 
     def _in_contexts(self, subject: str) -> list[str]:
-        """A subject without a context is searched for in all contexts, the default one first."""
+        """Return the subjects to search.
+
+        An unqualified subject is searched in all contexts, the default context first.
+        """
         context, name = split_subject(subject)
         if context != DEFAULT_CONTEXT:
             return [subject]
@@ -150,7 +153,10 @@ class Registration:
         return [subject, *(other for other in others if other in self._state.subjects)]
 
     def test(self, subject: str, draft: Draft, earlier: list[StoredSchema], *, is_normal: bool) -> list[str]:
-        """Why a schema could not follow `earlier` versions; empty if it could. Raises RegistryError."""
+        """Return a schema's incompatibilities with the `earlier` versions.
+
+        Raises RegistryError if the schema is invalid.
+        """
         if not draft.content.text.strip():
             raise invalid_schema("Empty schema")
         schema = self._canonical(subject, draft.content, is_normal, is_new=True)
@@ -161,10 +167,10 @@ class Registration:
     def _canonical(
         self, subject: str, content: SchemaContent, is_normal: bool, *, is_new: bool, stored_in: str = ""
     ) -> _Canonical:
-        """Parse a request's schema, and bring it into the form in which it is stored. Raises RegistryError.
+        """Parse a request's schema, and convert it to its stored form. Raises RegistryError if it is invalid.
 
-        `is_new`: with the stricter checks for schemas that may be registered. `stored_in`: the subject that may have
-        it already, if that is another one.
+        `is_new` enables the stricter checks for schemas that are about to be registered. `stored_in` is the subject in
+        which to look for an existing copy, if that is not `subject`.
         """
         check_kind(content.kind)
         config = config_for(self._state, subject)
@@ -195,7 +201,9 @@ class Registration:
         return _Canonical(replace(content, text=parsed.text), parsed)
 
     def _miscased(self, subject: str, schema: _Canonical, *, deleted: bool) -> _Canonical | None:
-        """Return the schema as an earlier release has stored it in the subject, so that it keeps its id and version."""
+        """Find a copy that an earlier klamm release stored with `miscased` escapes, so that it keeps its id and
+        version.
+        """
         content = replace(schema.content, text=miscased(schema.content.text))
         if content == schema.content or content.kind == "PROTOBUF" or self._find(subject, schema, deleted=deleted):
             return None
@@ -204,7 +212,10 @@ class Registration:
         return None if known is None or known.has_exact_escapes else earlier
 
     def _former(self, subject: str, stored_in: str, content: SchemaContent, is_normal: bool) -> SchemaContent | None:
-        """The schema as an earlier release has stored it, if it has. It keeps its id, also if it is not valid now."""
+        """Find a copy that is stored in an earlier klamm release's text format, or return None.
+
+        Such a schema keeps its id, even if the current release would reject it.
+        """
         parsed, latest = self._parser.parse(content, subject), self._state.latest(stored_in)
         variants = [content]
         if content.metadata is None and latest is not None and latest.content.metadata is not None:
@@ -227,7 +238,10 @@ class Registration:
         return in_other_form or stored_as([text] if is_normal else [text, content.text], is_anywhere=True)
 
     def _has_former(self, subject: str, content: SchemaContent, is_anywhere: bool) -> bool:
-        """`is_anywhere`: in any subject of the context, also soft-deleted."""
+        """Return whether the subject has this schema as an `is_former` version.
+
+        With `is_anywhere`, versions of all subjects in the context count, including soft-deleted ones.
+        """
         state, context = self._state, context_of(subject)
         schema_id = state.id_of(context, content)
         if schema_id is None:
@@ -238,7 +252,7 @@ class Registration:
         return stored is not None and stored.is_former and not stored.is_deleted
 
     def _resolved(self, reference: Reference, parent: str) -> Reference:
-        """Replace version -1 with the latest one."""
+        """Resolve a reference to version -1 to the latest version."""
         if reference.version != -1:
             return reference
         latest = self._state.latest(subject_of(reference, parent))
@@ -252,7 +266,7 @@ class Registration:
     def _find(
         self, subject: str, schema: _Canonical, *, deleted: bool = False, schema_id: int = -1
     ) -> StoredSchema | None:
-        """The version of a subject with this schema; with an id that is not -1, only under that id."""
+        """Find the subject's version that has this schema. Unless `schema_id` is -1, the id must match too."""
         state, content = self._state, schema.content
         known_id = state.id_of(context_of(subject), content) if schema_id == -1 else schema_id
         stored = None if known_id is None else state.with_id_in(subject, known_id)
@@ -283,7 +297,7 @@ def _response(schema: StoredSchema) -> Json:
 
 
 def _merged(*parts: Mapping[str, Any] | None) -> Json | None:
-    """Metadata in order; later parts take precedence."""
+    """Merge metadata objects. Later ones take precedence."""
     given = [part for part in parts if part is not None]
     if not given:
         return None

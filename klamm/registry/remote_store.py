@@ -1,7 +1,7 @@
-"""Executes the registry's commands as a client of `_schemas`, while a node without the registry leads it.
+"""Executes registry commands as a Kafka client of `_schemas`, for when that topic's leader runs no registry.
 
-Several nodes can do so at the same time, without an election: of two batches that were decided on the same log, the
-leader appends only the first (see `schemas_log.next_batch`). The other command is decided again.
+Several nodes can do this concurrently, without an election. If two of them build a batch from the same log end offset,
+the leader appends only the first (see `schemas_log.next_batch`), and the other node retries its command.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ if TYPE_CHECKING:
 
 _CLIENT_ID: Final = "klamm-node-registry"
 _BY_NAME: Final = 12
-"""The last version of Produce with names of topics instead of ids."""
+"""The last Produce version that identifies topics by name instead of id."""
 _PARTITION: Final = (TOPIC, 0)
 _RETRIED: Final = LEADER_MOVED | NO_RESPONSE | {errors.NOT_ENOUGH_REPLICAS, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND}
 _REQUEST_MS: Final = 5000
 _CONFLICT_PAUSE_MS: Final = 5.0
 _KEPT_MS: Final = 600_000.0
-"""A state that has not followed the log for longer is read again: compaction may have removed tombstones."""
+"""A cached state that is older than this is reloaded, because compaction may have removed tombstones since."""
 
 
 class _Copy:
-    """The state of a topic up to `offset`."""
+    """A local copy of the registry's state, up to `offset` in the topic."""
 
     def __init__(self, topic_id: bytes, cluster_id: str) -> None:
         self.topic_id = topic_id
@@ -65,7 +65,7 @@ class _Queued(NamedTuple):
 
 
 class RemoteStore:
-    """A `Store`. Each command first reads the topic to its end, so it sees what other nodes have acknowledged."""
+    """A `Store` that reads `_schemas` to its end before each command, so it sees what other nodes have acknowledged."""
 
     def __init__(self, broker: Broker, leader_epoch: Callable[[], int]) -> None:
         self._broker, self._leader_epoch = broker, leader_epoch
@@ -73,12 +73,12 @@ class RemoteStore:
         self._steps = Scope(broker.runtime.steps)
         self._copy: _Copy | None = None
         self._queue: deque[_Queued] = deque()
-        """The first one is being executed."""
+        """The pending commands. The first one is executing."""
 
     def execute(
         self, command: Command, *, body_bytes: int = 0, parses: bool = False, reads_all: bool = False
     ) -> Any | Reply[Any]:
-        """See `Store`. All commands decide on a thread."""
+        """See `Store.execute`. Here every command runs on a worker thread."""
         broker = self._broker
         if error := size_error(body_bytes, broker.settings.log_config(broker.metadata.image, TOPIC).max_message_bytes):
             raise error
@@ -124,26 +124,34 @@ class RemoteStore:
         raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has not served the request in time")
 
     def _check_leader(self, queued: _Queued) -> None:
-        """Another leader may have a registry, so the request is forwarded again."""
+        """Raise KafkaError if the leader has changed, so that the request is forwarded again: the new one may run a
+        registry.
+        """
         if self._leader_epoch() != queued.leader_epoch:
             raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has changed")
 
     def _append(self, records: Sequence[RegistryRecord], end_offset: int) -> Work[bool]:
-        """Whether the records are committed; False if another node has appended first. Raises KafkaError."""
+        """Append and commit records. Returns False if another node appended first; raises KafkaError on
+        other failures.
+        """
         batch = memoryview(bytearray(next_batch(records, end_offset)))
         row = (yield from self._client.run(send_to_leaders([_PARTITION], _produce(batch), _RETRIED)))[_PARTITION]
         if isinstance(row, KafkaError):
             if row.code in (errors.OUT_OF_ORDER_SEQUENCE_NUMBER, errors.DUPLICATE_SEQUENCE_NUMBER):
                 return False
             raise _as_store_error(refusal(row), errors.NOT_LEADER_OR_FOLLOWER)
-        # The leader takes another node's batch of the same length for this one, and reports success.
+        # The leader treats this batch as a duplicate of another node's batch with the same record count, and reports
+        # success. So read the records back to check.
         own = [record.encode(offset) for offset, record in enumerate(records, row.base_offset)]
         stored: list[Record] = []
         yield from self._read(errors.NOT_LEADER_OR_FOLLOWER, stored)
         return _has_all(stored, own)
 
     def _read(self, code: int, applied: list[Record] | None = None) -> Work[_Copy]:
-        """Apply all committed records, and add the new ones to `applied`. Raises KafkaError, `code` without leader."""
+        """Apply all committed records, and add the new ones to `applied`.
+
+        Raises KafkaError. Its code is `code` if the leader is unreachable or has changed.
+        """
         broker, client = self._broker, self._client
         try:
             start, end = (yield from client.run(log_ranges([_PARTITION])))[_PARTITION]
@@ -187,7 +195,7 @@ def _produce(batch: memoryview) -> ForLeaders:
 
 
 def _as_store_error(error: KafkaError, code: int) -> KafkaError:
-    """An error with `code` if the leader could not be reached, so that the request is repeated where that is safe."""
+    """Replace the code of a "leader unreachable" error with `code`, so that the request is retried if that is safe."""
     if error.code not in LEADER_MOVED | NO_RESPONSE:
         return error
     return KafkaError(code, error.message or errors.info(error.code).message)

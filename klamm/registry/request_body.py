@@ -1,4 +1,4 @@
-"""Reads the JSON of requests, with the tolerance of Jackson: unknown fields are ignored, numbers can be texts."""
+"""Parses request bodies as leniently as Jackson: unknown fields are ignored, and numbers can be strings."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CONFIG_METADATA: Final = ("defaultMetadata", "overrideMetadata")
 
 
 def read_object(body: bytes) -> Json:
-    """The object of a request. Raises RegistryError."""
+    """Parse a request body, which must be a JSON object. Raises RegistryError."""
     if not body.strip():
         raise RegistryError(422, "the request must have a body: a JSON object")
     try:
@@ -32,7 +32,7 @@ def read_object(body: bytes) -> Json:
 
 
 def read_draft(tree: Json) -> Draft:
-    """A schema to register, to look up or to compare."""
+    """Read the schema from a registration, lookup or compatibility request."""
     references = []
     for row in object_list(tree, "references"):
         if not isinstance(row, dict):
@@ -51,7 +51,7 @@ def read_draft(tree: Json) -> Draft:
 
 
 def read_config(tree: Json) -> Json:
-    """The changes of a configuration, with the names under which it is stored."""
+    """Read a config update, and translate its field names to the stored ones."""
     changes: Json = {}
     if "compatibility" in tree:
         changes["compatibilityLevel"] = _text(tree, "compatibility")
@@ -90,7 +90,7 @@ def read_metadata(tree: Json, name: str) -> Json | None:
 
 
 def _check_rules(tree: Json) -> None:
-    """Rule sets are accepted and dropped, as in Confluent's community edition; invalid ones are refused."""
+    """Reject an invalid rule set. Valid ones are accepted but dropped, as in Confluent's community edition."""
     rules = tree.get("ruleSet")
     if rules is None:
         return
@@ -135,7 +135,7 @@ def _flag(tree: Json, name: str) -> bool | None:
 
 
 def object_list(tree: Json, name: str) -> list[Any]:
-    """An array in a request; empty if it is missing. Raises RegistryError."""
+    """Return an array field, or an empty list if it is missing. Raises RegistryError for other types."""
     value = tree.get(name)
     if value is None:
         return []

@@ -21,7 +21,10 @@ class Versions(Protocol):
 
 
 class _Identity(NamedTuple):
-    """What an id stands for. After a reset, the same reference can name another schema, so its id is part of this."""
+    """Identifies the schema behind an id.
+
+    The referenced schemas' ids are included, because after a reset the same reference can point to a different schema.
+    """
 
     context: str
     kind: str
@@ -36,11 +39,11 @@ def _identity(state: Versions, subject: str, content: SchemaContent) -> _Identit
 
 
 class ReservedIds:
-    """Kept in memory only. It is empty unless a control has deleted schemas."""
+    """The reserved ids, kept in memory only. Empty unless `reset` or `restore` has deleted schemas."""
 
     def __init__(self) -> None:
         self.highest: dict[str, int] = {}
-        """Context -> the highest id that it has given out."""
+        """Context -> the highest id that it has assigned."""
         self._schemas: dict[tuple[str, int], tuple[_Identity, StoredSchema]] = {}
         self._ids: dict[_Identity, int] = {}
 
@@ -50,7 +53,7 @@ class ReservedIds:
             self._reserve(_identity(state, schema.subject, schema.content), schema)
 
     def update(self, other: ReservedIds) -> None:
-        """Add the reservations of `other`. They replace those with the same id, which an import can cause."""
+        """Merge in the reservations of `other`. If ids collide, which an import can cause, `other` wins."""
         for identity, schema in other._schemas.values():
             self._reserve(identity, schema)
         for context, highest in other.highest.items():

@@ -19,27 +19,27 @@ if TYPE_CHECKING:
 
 _CACHED_MAX: Final = 2000
 _CACHED_LENGTH_MAX: Final = 4_000_000
-"""Of all texts together. A parsed schema takes about ten times the memory of its text."""
+"""The total length of all cached schema texts. A parsed schema takes about ten times the memory of its text."""
 REFERENCED_MAX: Final = 1000
-"""The schemas that one refers to, directly or not."""
+"""The maximum number of schemas that one schema can reference, directly or transitively."""
 _REFERENCED_LENGTH_MAX: Final = 10_000_000
 
 _Target = tuple[str, str, int]
-"""The name of a reference, its subject with the context, and its version."""
+"""A reference as (name, context-qualified subject, version)."""
 
 
 class SchemaParser:
-    """Parses schemas with their references. The results are kept, as each comparison needs them."""
+    """Parses schemas with their references, and caches the results for compatibility checks."""
 
     def __init__(self, state: RegistryState) -> None:
         self._state = state
         self._parsed: OrderedDict[tuple[str, str, str, bool], tuple[ParsedSchema, int]] = OrderedDict()
-        """With the lengths of their texts."""
+        """An LRU cache of (parsed schema, text length)."""
         self._length = 0
         self._removals = 0
 
     def parse(self, content: SchemaContent, subject: str, *, is_new: bool = False) -> ParsedSchema:
-        """Parse the schema of a subject. New ones are checked more strictly. Raises InvalidSchemaError."""
+        """Parse a subject's schema, with stricter checks if `is_new` is set. Raises InvalidSchemaError."""
         if self._removals != self._state.removals:
             self._removals = self._state.removals
             self._parsed.clear()
@@ -63,12 +63,12 @@ class SchemaParser:
         return parsed
 
     def _referenced(self, content: SchemaContent, subject: str) -> Sequence[Referenced]:
-        """All schemas that one refers to, each after those that it refers to itself. Each is parsed at most once."""
+        """Return all transitively referenced schemas in dependency order. Each is parsed at most once."""
         stored = self._in_order(content, subject)
         places = {target: place for place, target in enumerate(stored)}
         parsed: list[Referenced] = []
         reached: list[int] = []
-        """For each of them, a bit for its own place and for those of all that it refers to."""
+        """For each parsed schema, a bit mask of its own index and the indexes of all that it references."""
 
         def chosen(mask: int) -> list[Referenced]:
             return [item for place, item in enumerate(parsed) if mask >> place & 1]
@@ -80,6 +80,7 @@ class SchemaParser:
         return parsed
 
     def _in_order(self, content: SchemaContent, subject: str) -> dict[_Target, StoredSchema]:
+        """Resolve references depth-first, dependencies first. Raises InvalidSchemaError for missing or cyclic ones."""
         found: dict[_Target, StoredSchema] = {}
         begun: dict[_Target, StoredSchema] = {}
         waiting, length = [_targets(content, subject)], 0
@@ -111,13 +112,13 @@ def _targets(content: SchemaContent, parent: str) -> Iterator[_Target]:
 
 
 def check_kind(kind: str) -> None:
-    """Raises RegistryError."""
+    """Raise RegistryError if `kind` is not a known schema type."""
     if kind not in KINDS:
         raise invalid_schema(f"Invalid schema type {kind}")
 
 
 def described(content: SchemaContent, subject: str, error: InvalidSchemaError) -> RegistryError:
-    """The API's error for an invalid schema, in Confluent's words."""
+    """Build the API error for an invalid schema, with Confluent's message."""
     references = ", ".join(
         f"{{name='{name}', subject='{where}', version={version}}}" for name, where, version in content.references
     )

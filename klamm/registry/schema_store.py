@@ -1,4 +1,4 @@
-"""Executes the registry's commands on the leader of `_schemas`, one after the other."""
+"""Executes the registry's commands one at a time, on the leader of `_schemas`."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ WAIT_MS: Final = 10_000.0
 COMMIT_MS: Final = 10_000.0
 LONG_BYTES: Final = 16384
 _BODY_FACTOR: Final = 3
-"""How much larger than its record a request can be: it has comments, indentation and escapes."""
+"""How many times larger than its record a request can be, because of comments, indentation and escapes."""
 _RECORD_BYTES: Final = 1 << 20
 MANY_SUBJECTS: Final = 500
 _RETRY_MS: Final = 1000.0
 
 
 def size_error(body_bytes: int, batch_bytes_max: int) -> RegistryError | None:
-    """The error for a request that is too large to be parsed."""
+    """Return an error if a request is too large to parse, and None otherwise."""
     bytes_max = _BODY_FACTOR * max(batch_bytes_max, _RECORD_BYTES)
     if body_bytes <= bytes_max:
         return None
@@ -58,7 +58,7 @@ class _Waiting(NamedTuple):
 
 
 class _Led:
-    """The state from the log of a partition, while this node leads it."""
+    """The state that is loaded from the `_schemas` partition, valid while this node is its leader."""
 
     def __init__(self, partition: CoordinatorPartition, cluster_id: str, reserved: ReservedIds) -> None:
         self.partition = partition
@@ -71,9 +71,9 @@ class _Led:
 
 
 class SchemaStore:
-    """The `Store` of the API.
+    """The `Store` on the leader of `_schemas`.
 
-    A long command decides on a thread. No other command runs meanwhile, so the state does not change.
+    Slow commands run on a worker thread. No other command runs in the meantime, so the state cannot change under them.
     """
 
     def __init__(self, runtime: Runtime, cluster_id: str = "") -> None:
@@ -91,7 +91,7 @@ class SchemaStore:
         return self._led is not None and self._led.driver is not None
 
     def schema_counts(self) -> tuple[dict[str, int], dict[str, int]] | None:
-        """See `RegistryService`."""
+        """See `RegistryService.schema_counts`."""
         if self._led is None or self._led.driver is None:
             return None
         return self._led.state.counts()
@@ -105,13 +105,16 @@ class SchemaStore:
         self._lane.do(self._load(self._led))
 
     def on_resigned(self) -> None:
-        """Another node is the leader. Commands wait, in case that this node becomes it again."""
+        """Drop the state after losing leadership.
+
+        Queued commands wait for a while, in case this node is elected again.
+        """
         led, self._led = self._led, None
         if self._retry is not None:
             self._retry.cancel()
         if led is not None and led.driver is not None:
             led.driver.close(errors.NOT_LEADER_OR_FOLLOWER)
-        for waiting in self._waiting:  # those that came while this node was the leader have no time limit yet
+        for waiting in self._waiting:  # commands queued while this node was leader have no timeout yet
             self._clock.call_later(WAIT_MS, partial(self._expire, waiting))
 
     def close(self) -> None:
@@ -123,9 +126,9 @@ class SchemaStore:
     def execute(
         self, command: Command, *, body_bytes: int = 0, parses: bool = False, reads_all: bool = False
     ) -> Any | Reply[Any]:
-        """See `Store`."""
+        """See `Store.execute`."""
         led = self._led
-        # Whatever its size, a schema can refer to large ones, need many comparisons, or import a library.
+        # Even a small schema can be slow: it may reference large ones, need many comparisons, or import a library.
         is_long = parses or body_bytes > LONG_BYTES
         is_long |= reads_all and led is not None and len(led.state.subjects) > MANY_SUBJECTS
         if not (is_long or self._waiting or self._is_deciding or led is None or self._is_behind(led)):
@@ -148,7 +151,7 @@ class SchemaStore:
             waiting.reply.resolve(KafkaError(errors.NOT_COORDINATOR, "this node does not lead the topic _schemas"))
 
     def _continue(self) -> None:
-        """Execute the waiting commands, up to a long one."""
+        """Execute queued commands until one has to move to the worker thread."""
         while self._waiting and not self._is_deciding and (led := self._led) is not None and not led.is_loading:
             if led.log.has_unread_records():
                 led.is_loading = True
@@ -165,7 +168,7 @@ class SchemaStore:
                 self._finish(waiting, led, partial(waiting.command, led.operations, now_ms))
 
     def _decide(self, waiting: _Waiting, led: _Led) -> None:
-        """Let the thread decide, then append the records here."""
+        """Run a slow command on the worker thread, then append its records on the event loop."""
         now_ms = self._runtime.kafka_clock.time_ms()
         self._is_deciding = True
 

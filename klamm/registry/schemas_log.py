@@ -1,4 +1,4 @@
-"""The topic `_schemas` as the log of the registry's state."""
+"""Reads and appends the topic `_schemas`, the log behind the registry's state."""
 
 from __future__ import annotations
 
@@ -21,28 +21,28 @@ log = logging.getLogger(__name__)
 _READ_BYTES: Final = 262144
 _RECORDS_PER_STEP: Final = 50
 _FIRST_PRODUCER_ID: Final = 1 << 62
-"""No controller gives out ids that high."""
+"""Far above any producer id that a controller assigns."""
 
 
 def next_batch(records: Sequence[RegistryRecord], end_offset: int) -> bytes:
-    """The batch of a command that was decided on the log up to `end_offset`.
+    """Build the batch for a command that was computed from the log up to `end_offset`.
 
-    Its producer id stands for that offset, and its sequence number is 0. Any leader, also a Kafka node, therefore
-    appends only one batch for each offset, and no two nodes can give out the same id of a schema.
+    The producer id is derived from that offset, and the sequence number is 0. So any leader, including Apache Kafka,
+    accepts only one batch per offset, and two nodes can never assign the same schema id.
     """
     rows = [record.encode(offset) for offset, record in enumerate(records)]
     return build_batch(rows, producer_id=_FIRST_PRODUCER_ID + end_offset, producer_epoch=0, base_sequence=0)
 
 
 def refusal(error: KafkaError) -> KafkaError:
-    """The error of a command whose batch the leader has refused."""
+    """Translate the leader's error for a rejected batch into the command's error."""
     if error.code in (errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE):
         return BatchTooLargeError(error.code, "the schema is larger than max.message.bytes of the topic _schemas")
     return error
 
 
 class SchemasLog:
-    """A `RecordLog` on the partition. The records of a command are one batch."""
+    """A `RecordLog` on the `_schemas` partition. Each command's records form one batch."""
 
     def __init__(self, partition: CoordinatorPartition) -> None:
         self._partition = partition
@@ -50,11 +50,11 @@ class SchemasLog:
         """The offset after the records that have been loaded or appended."""
 
     def has_unread_records(self) -> bool:
-        """Whether others have appended, such as a node that did not reach this registry."""
+        """Return whether another writer has appended records, for example a node that could not reach this registry."""
         try:
             return bool(self._partition.read(self.end_offset, 1))
         except KafkaError:
-            return True  # loading reports it
+            return True  # `load` will report the error
 
     def load(self, state: RegistryState) -> Iterator[None]:
         """Apply the unread records in short steps. Raises KafkaError or ProtocolError."""

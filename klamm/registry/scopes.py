@@ -1,4 +1,4 @@
-"""Configurations and modes. They apply to a subject, to a context, or to all contexts: the closest one counts."""
+"""Configs and modes. Each applies to a subject, a context or all contexts; the most specific one wins."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ _CONFIG_FIELDS: Final = (
     "defaultMetadata",
     "overrideMetadata",
 )
-"""In the order of records. Rule sets are accepted and dropped, as in Confluent's community edition."""
+"""The config fields in their stored order. Rule sets are accepted but dropped, as in Confluent's community edition."""
 
 
 def _scopes(subject: str) -> Iterator[str]:
-    """The scopes of a subject, the closest first."""
+    """Yield the scopes that apply to a subject, most specific first."""
     yield subject
     context = context_scope(context_of(subject))
     if context != subject:
@@ -58,14 +58,14 @@ def _scopes(subject: str) -> Iterator[str]:
 
 
 def config_for(state: RegistryState, subject: str) -> Json:
-    """The configuration that applies to a subject, with a compatibility level."""
+    """Return a subject's effective config, which always has a compatibility level."""
     found = [state.configs[scope] for scope in _scopes(subject) if scope in state.configs]
     levels = (config["compatibilityLevel"] for config in found if config.get("compatibilityLevel"))
     return {**(found[0] if found else {}), "compatibilityLevel": next(levels, DEFAULT_LEVEL)}
 
 
 def get_config(state: RegistryState, scope: str, *, or_default: bool) -> Json:
-    """Raises RegistryError if the scope has no configuration of its own."""
+    """Return a scope's config. Raises RegistryError if the scope has none of its own, unless `or_default` is set."""
     if scope and scope not in state.configs and not or_default:
         raise RegistryError(
             errors.NO_SUBJECT_CONFIG, f"Subject '{scope}' does not have subject-level compatibility configured"
@@ -74,7 +74,7 @@ def get_config(state: RegistryState, scope: str, *, or_default: bool) -> Json:
 
 
 def update_config(state: RegistryState, scope: str, changes: Json, now_ms: int) -> Decision[Json, RegistryRecord]:
-    """Merge `changes`, with the names of a configuration. A null removes a field."""
+    """Merge `changes`, which use the stored field names, into a scope's config. A null removes a field."""
     level = changes.get("compatibilityLevel")
     if level is not None:
         changes = {**changes, "compatibilityLevel": str(level).upper()}
@@ -91,7 +91,7 @@ def update_config(state: RegistryState, scope: str, changes: Json, now_ms: int) 
 
 
 def delete_config(state: RegistryState, scope: str, now_ms: int) -> Decision[Json, RegistryRecord]:
-    """The response has the old configuration."""
+    """Delete a scope's config, and respond with the old one."""
     if scope and scope not in state.configs:
         raise subject_not_found(scope)
     check_writable(state, scope)
@@ -103,7 +103,7 @@ def _in_order(config: Json) -> Json:
 
 
 def actual_subject(state: RegistryState, subject: str) -> str:
-    """The subject that an alias stands for."""
+    """Resolve a subject alias. Other subjects are returned unchanged."""
     alias = state.configs.get(subject, {}).get("alias")
     return alias if isinstance(alias, str) and alias else subject
 
@@ -112,15 +112,15 @@ def actual_subject(state: RegistryState, subject: str) -> str:
 
 
 def mode_for(state: RegistryState, subject: str) -> str:
-    """The mode that applies to a subject."""
+    """Return a subject's effective mode."""
     found = [state.modes[scope] for scope in _scopes(subject) if scope in state.modes]
     if "READONLY_OVERRIDE" in found[1:]:
-        return "READONLY_OVERRIDE"  # unlike the other modes, it also applies to narrower scopes
+        return "READONLY_OVERRIDE"  # unlike other modes, this one overrides more specific scopes
     return found[0] if found else READWRITE
 
 
 def get_mode(state: RegistryState, scope: str, *, or_default: bool) -> Json:
-    """Raises RegistryError if the scope has no mode of its own."""
+    """Return a scope's mode. Raises RegistryError if the scope has none of its own, unless `or_default` is set."""
     if scope and scope not in state.modes and not or_default:
         raise RegistryError(errors.NO_SUBJECT_MODE, f"Subject '{scope}' does not have subject-level mode configured")
     return {"mode": mode_for(state, scope)}
@@ -149,7 +149,7 @@ def update_mode(
 
 
 def delete_mode(state: RegistryState, scope: str, now_ms: int) -> Decision[Json, RegistryRecord]:
-    """The response has the old mode."""
+    """Delete a scope's mode, and respond with the old one."""
     if scope and scope not in state.modes:
         raise subject_not_found(scope)
     return Decision({"mode": mode_for(state, scope)}, [mode_record(scope, None, now_ms)])
@@ -163,13 +163,16 @@ def _subjects_in(state: RegistryState, scope: str) -> list[str]:
 
 
 def check_writable(state: RegistryState, subject: str) -> None:
-    """Raises RegistryError in a read-only mode."""
+    """Raise RegistryError if the subject is in a read-only mode."""
     if mode_for(state, subject) in _READ_ONLY:
         raise not_permitted(f"Subject {subject or 'null'} in context {_context_text(subject)} is in read-only mode")
 
 
 def check_mode(state: RegistryState, subject: str, *, is_import: bool) -> None:
-    """Whether schemas can be registered, with an id of the client's choice or without. Raises RegistryError."""
+    """Raise RegistryError unless the mode allows this registration.
+
+    An import (with an explicit id) needs IMPORT mode.
+    """
     check_writable(state, subject)
     is_import_mode = mode_for(state, subject) == IMPORT
     if is_import != is_import_mode:

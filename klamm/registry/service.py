@@ -45,13 +45,13 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
 _FAILURES_OF_A_START: Final = 5
-"""So many attempts can fail because other brokers have not registered yet."""
+"""This many failures to create the topic are normal at startup, while other brokers have not registered yet."""
 _RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
 
 
 class _SchemasPartition(LocalCoordinatorPartition):
-    """Appends outside of a request to the broker, after which nothing else would wake the waiting fetches."""
+    """Wakes up delayed fetches after each append. Nothing else would, because these appends are not Kafka requests."""
 
     def __init__(self, partition: Partition, broker: Broker) -> None:
         super().__init__(partition, broker.kafka_clock)
@@ -76,9 +76,10 @@ class RegistryService(HttpService):
         others: Mapping[int, Address],
         own_headers: Mapping[str, str] | None = None,
     ) -> None:
-        """`others`: the registries of other brokers. Those that are missing have the port of this one.
+        """`others` maps broker ids to their registries' addresses; unlisted brokers are assumed to use this registry's
+        port.
 
-        `own_headers`: those that identify this node to them.
+        `own_headers` authenticate this node to the other registries.
         """
         self._broker, self._others = broker, others
         self._port = 0
@@ -86,7 +87,7 @@ class RegistryService(HttpService):
         self._store = SchemaStore(broker.runtime, broker.cluster_id)
         self.reserved_ids = self._store.reserved_ids
         self.pending_count = 0
-        """The number of requests without a response."""
+        """The number of requests in flight."""
         self._remote: RemoteStore | None = None
         client = HttpClient(network, broker.clock, _FORWARD_MS, own_headers)
         forwarding = Forwarding(broker.node_id, self._primary, self._leader_epoch, client, broker.clock)
@@ -105,12 +106,12 @@ class RegistryService(HttpService):
         self._port = address.port
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
-        """Those for its topic, as programs that read and write it directly have them."""
+        """Require READ or WRITE on `_schemas`, the same permission as for accessing that topic directly."""
         operation = Operation.WRITE if self._api.changes(request) else Operation.READ
         return ((operation, Resource(ResourceType.TOPIC, TOPIC)),)
 
     def respond(self, request: Request) -> Response | Reply[Response]:
-        if "origin" in request.headers:  # this node has checked it; the primary has another address
+        if "origin" in request.headers:  # already checked by this node, and it would not match the primary's address
             request = request._replace(
                 headers={name: text for name, text in request.headers.items() if name != "origin"}
             )
@@ -144,7 +145,7 @@ class RegistryService(HttpService):
             self._store.on_resigned()
 
     def schema_counts(self) -> tuple[dict[str, int], dict[str, int]] | None:
-        """The versions by type, and the soft-deleted ones among them; None if another broker is the primary."""
+        """Count all versions and soft-deleted versions by schema type. Returns None unless this node is the primary."""
         return self._store.schema_counts()
 
     async def stop(self) -> None:
@@ -160,7 +161,7 @@ class RegistryService(HttpService):
         return -1 if topic is None else topic.partitions[0].leader_epoch
 
     def _primary(self) -> Address | None:
-        """The registry of the broker that leads the topic; None if it has no leader."""
+        """Return the registry address of the leader of `_schemas`, or None if there is no leader."""
         image = self._broker.metadata.image
         topic = image.topics.by_name.get(TOPIC)
         leader = -1 if topic is None else topic.partitions[0].leader
@@ -173,7 +174,11 @@ class RegistryService(HttpService):
         return None if endpoint is None else Address(endpoint.host, self._port)
 
     def _serve(self, request: Request) -> Response | Reply[Response]:
-        """In this node. It reads only partition 0, so it could give out the id of a schema in another one again."""
+        """Serve a request on this node.
+
+        Writes are refused if another partition than 0 has records: those are not read, so their schema ids could be
+        reused.
+        """
         topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
         for index in range(1, 0 if topic is None else len(topic.partitions)):
             other = self._broker.log_dirs.get(TOPIC, index)
@@ -194,7 +199,11 @@ class RegistryService(HttpService):
         return self._remote_api(request)
 
     def _prepare_topic(self) -> None:
-        """Create the topic, or end its deletion of old records, which would go on in a start without the registry."""
+        """Create `_schemas`, or make it compacted if retention could delete schemas.
+
+        The topic config is changed persistently, so that schemas are also safe when the broker starts without the
+        registry.
+        """
         self._retry = None
         if self._is_preparing or not self._is_open:
             return
@@ -231,11 +240,14 @@ class RegistryService(HttpService):
             self._failures += 1
             level = logging.WARNING if self._failures > _FAILURES_OF_A_START else logging.INFO
             log.log(level, "cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
-        # Also after a success: the topic may have changed again meanwhile.
+        # Check again even after a success, because the topic may have changed in the meantime.
         self._retry = self._broker.clock.call_later(_RETRY_MS if reason else _RECHECK_MS, self._prepare_topic)
 
 
 def _may_delete(own: Mapping[str, str]) -> bool:
-    """Whether a topic's own settings allow retention to delete records. The defaults of brokers can change."""
+    """Return whether a topic's overrides let retention delete records.
+
+    Broker defaults are ignored, as they can change.
+    """
     is_unlimited = all(int(own.get(name, 0)) < 0 for name in ("retention.ms", "retention.bytes"))
     return "delete" in own.get("cleanup.policy", "delete") and not is_unlimited

@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 
 V = TypeVar("V")
 _Identity = tuple[str, str]
-"""Kind and guid."""
+"""(schema type, guid)."""
 _Version = tuple[str, int]
 """Subject and version."""
 
@@ -36,7 +36,7 @@ class _Ids:
 
 
 class RegistryState:
-    """Changes only in `apply`."""
+    """The subjects, schemas, configs and modes. Only `apply` modifies them."""
 
     def __init__(self, reserved: ReservedIds | None = None) -> None:
         self.reserved = reserved or ReservedIds()
@@ -50,9 +50,9 @@ class RegistryState:
         self.associations: dict[str, tuple[Json, int, int]] = {}
         """Key -> the association, and the times of its first and last record."""
         self.has_former_texts = False
-        """Whether any schema has been `is_former`."""
+        """Whether any `is_former` schema has been loaded."""
         self.removals = 0
-        """Counts the versions that were removed or replaced: what a schema refers to may have changed."""
+        """Counts removed or replaced versions. When it changes, cached references may be stale."""
         self._ids: dict[str, _Ids] = {}
         self._referencing: dict[_Version, dict[_Version, None]] = {}
         """Version -> the versions that refer to it."""
@@ -60,12 +60,12 @@ class RegistryState:
     # --- reading
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[StoredSchema]:
-        """The versions of a subject in order; with `deleted` the soft-deleted ones as well."""
+        """Return a subject's versions in order. `deleted` includes soft-deleted versions."""
         found = self.subjects.get(subject, {})
         return [found[version] for version in sorted(found) if deleted or not found[version].is_deleted]
 
     def exists(self, subject: str, *, deleted: bool = False) -> bool:
-        """Whether a subject has a version; with `deleted` a soft-deleted one counts as well."""
+        """Return whether a subject has any version. `deleted` includes soft-deleted versions."""
         found = self.subjects.get(subject)
         return found is not None and (deleted or any(not schema.is_deleted for schema in found.values()))
 
@@ -78,12 +78,12 @@ class RegistryState:
         return versions[-1] if versions else None
 
     def id_of(self, context: str, content: SchemaContent) -> int | None:
-        """The id of a schema in a context, if it has one."""
+        """Return a schema's id in a context, or None."""
         ids = self._ids.get(context)
         return None if ids is None else ids.by_schema.get((content.kind, content.guid))
 
     def highest_id(self, context: str) -> int:
-        """The highest id that a context has had. Ids are not used again."""
+        """Return the highest id ever assigned in a context. Ids are never reused."""
         ids = self._ids.get(context)
         return max(0 if ids is None else ids.highest, self.reserved.highest.get(context, 0))
 
@@ -95,19 +95,21 @@ class RegistryState:
         return used
 
     def with_id(self, context: str, schema_id: int) -> list[StoredSchema]:
-        """One version per subject, soft-deleted ones included, in the order in which Confluent's registry has them."""
+        """Return each subject's version with this id, including soft-deleted ones, ordered as in
+        Confluent's registry.
+        """
         ids = self._ids.get(context)
         versions = {} if ids is None else ids.versions.get(schema_id, {})
         return [self.subjects[subject][versions[subject]] for subject in in_hash_order(versions)]
 
     def with_id_in(self, subject: str, schema_id: int) -> StoredSchema | None:
-        """The last version of a subject with an id, which can be a soft-deleted one."""
+        """Return the subject's latest version with this id, which may be soft-deleted."""
         ids = self._ids.get(context_of(subject))
         version = None if ids is None else ids.versions.get(schema_id, {}).get(subject)
         return None if version is None else self.subjects[subject][version]
 
     def with_guid(self, guid: str) -> Iterator[tuple[str, StoredSchema]]:
-        """The schemas with a guid, each with its context: one version for each context and kind."""
+        """Yield (context, schema) for a guid: one version per context and schema type."""
         for context, ids in sorted(self._ids.items()):
             for kind in KINDS:
                 schema_id = ids.by_schema.get((kind, guid))
@@ -115,11 +117,11 @@ class RegistryState:
                     yield context, self.with_id(context, schema_id)[0]
 
     def referencing(self, subject: str, version: int) -> list[StoredSchema]:
-        """The schemas that refer to a version of a subject, soft-deleted ones included."""
+        """Return the schemas that reference a version of a subject, including soft-deleted ones."""
         return [self.subjects[name][number] for name, number in self._referencing.get((subject, version), ())]
 
     def counts(self) -> tuple[dict[str, int], dict[str, int]]:
-        """The versions by type, and the soft-deleted ones among them."""
+        """Count all versions, and the soft-deleted versions, by schema type."""
         stored = [schema for versions in self.subjects.values() for schema in versions.values()]
         return Counter(s.content.kind for s in stored), Counter(s.content.kind for s in stored if s.is_deleted)
 
@@ -161,12 +163,12 @@ class RegistryState:
             is_former=not record.has_current_text,
             has_exact_escapes=record.has_exact_escapes,
         )
-        guid = schema.content.guid  # fails for invalid metadata, so before any change
+        guid = schema.content.guid  # raises for invalid metadata, so compute it before changing anything
         context = context_of(subject)
         if context != DEFAULT_CONTEXT:
             self.contexts.add(context)
         ids = self._ids.setdefault(context, _Ids())
-        # All versions with an id have the same schema, so one of them is enough.
+        # All versions with the same id have the same schema, so checking one is enough.
         same_id = ids.versions.get(schema.id, {}).items()
         other = next((item for item in same_id if item != (subject, version)), None)
         if other is not None and self.subjects[other[0]][other[1]].content.guid != guid:

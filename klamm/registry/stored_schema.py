@@ -17,7 +17,7 @@ METADATA_PARTS: Final = ("tags", "properties", "sensitive")
 
 
 class Reference(NamedTuple):
-    """`name` is what the schema calls the other one: a type, a URL or a file."""
+    """A reference to another schema. `name` is how the referencing schema names it: a type name, URL or file name."""
 
     name: str
     subject: str
@@ -28,14 +28,17 @@ class Reference(NamedTuple):
 
 
 def subject_of(reference: Reference, parent: str) -> str:
-    """The subject of a reference: if it names no context, one in the context of the schema that has it."""
+    """Return a reference's qualified subject.
+
+    An unqualified one is in the context of `parent`, the referencing subject.
+    """
     context, name = split_subject(reference.subject)
     return join_subject(context_of(parent) if context == DEFAULT_CONTEXT else context, name)
 
 
 @dataclass(frozen=True)
 class SchemaContent:
-    """What makes two schemas the same one."""
+    """The fields that determine whether two schemas are identical."""
 
     kind: str
     """`AVRO`, `JSON` or `PROTOBUF`."""
@@ -46,7 +49,7 @@ class SchemaContent:
 
     @cached_property
     def guid(self) -> str:
-        """A hash of everything but the kind, computed as in Confluent's registry."""
+        """A hash of all fields except `kind`, computed as in Confluent's registry."""
         digest = md5(_utf8(self.text), usedforsecurity=False)
         for name, subject, version in self.references:
             digest.update(_utf8(name) + _utf8(subject) + (version & 0xFFFFFFFF).to_bytes(4, "big"))
@@ -60,7 +63,7 @@ class SchemaContent:
         return str(UUID(bytes=digest.digest()))
 
     def to_json(self) -> Json:
-        """The fields of a response or a record, in the order of records."""
+        """Return the fields for a response or a record, in their stored order."""
         result: Json = {"schemaType": self.kind}
         if self.references:
             result["references"] = [reference.to_json() for reference in self.references]
@@ -85,12 +88,15 @@ class StoredSchema:
     timestamp_ms: int = 0
     """When the record was written."""
     is_former: bool = False
-    """Written by an earlier release or another program, so its text can be a `ParsedSchema.former_text`."""
+    """Whether an earlier klamm release or another program wrote it.
+
+    If so, the text may be a `ParsedSchema.former_text`.
+    """
     has_exact_escapes: bool = False
-    """The text is known not to be `json_text.miscased`."""
+    """Whether the text is known to be free of the wrong escapes that `json_text.miscased` describes."""
 
     def to_json(self) -> Json:
-        """The whole schema, as most responses have it."""
+        """Return the schema with all its fields, as most responses contain it."""
         return {
             "subject": self.subject,
             "version": self.version,
@@ -111,7 +117,7 @@ def _rule_bytes(rule: Json) -> bytes:
 
 
 def _texts(value: Any) -> list[str]:
-    """All strings of a value, in order."""
+    """Flatten a JSON value into its keys and leaf values, as strings."""
     if isinstance(value, dict):
         return [text for key, item in value.items() for text in (key, *_texts(item))]
     if isinstance(value, list):
@@ -120,4 +126,4 @@ def _texts(value: Any) -> list[str]:
 
 
 def _utf8(text: str) -> bytes:
-    return text.encode("utf-8", "replace")  # as Java does with half of a surrogate pair
+    return text.encode("utf-8", "replace")  # Java also replaces a lone surrogate

@@ -12,7 +12,7 @@ ANY_CONTEXT: Final = ":*:"
 
 
 def split_subject(subject: str) -> tuple[str, str]:
-    """The context and the name in it."""
+    """Split a subject into its context and its unqualified name."""
     if not subject.startswith(":."):
         return DEFAULT_CONTEXT, subject
     context, _, name = subject[1:].partition(":")
@@ -24,7 +24,7 @@ def join_subject(context: str, name: str) -> str:
 
 
 def normal_subject(subject: str) -> str:
-    """The one form of a name under which it is stored: `:.:orders` is `orders`."""
+    """Normalize a subject to its stored form: `:.:orders` becomes `orders`."""
     return join_subject(*split_subject(subject))
 
 
@@ -33,12 +33,15 @@ def context_of(subject: str) -> str:
 
 
 def context_scope(context: str) -> str:
-    """The name that stands for a whole context in configurations and modes; empty for the default context."""
+    """Return the scope name of a whole context, such as `:.east:`, for configs and modes.
+
+    It is "" for the default context.
+    """
     return join_subject(context, "")
 
 
 def matches_prefix(subject: str, prefix: str) -> bool:
-    """Whether a subject is selected by `prefix`, which is for the default context if it names none."""
+    """Return whether a subject matches `prefix`. An unqualified prefix matches only in the default context."""
     context, name = split_subject(subject)
     if prefix.startswith(ANY_CONTEXT):
         return name.startswith(prefix[len(ANY_CONTEXT) :])

@@ -1,6 +1,5 @@
-"""The REST API has the most used parts of Confluent's REST Proxy, and a way to read records. It is imported only if it
-is on.
+"""The REST API: the most used parts of Confluent's REST Proxy, plus a route for reading records.
 
-Begin with `api.py`, which has the paths. Each parses its request, runs operations of `klamm.client`, and formats the
-result.
+The package is imported only if the API is enabled. Begin with `api.py`, which lists the routes. Each route parses its
+request, runs operations from `klamm.client`, and formats the result.
 """

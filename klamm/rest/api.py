@@ -1,4 +1,4 @@
-"""The paths of the API, and the form of its responses."""
+"""The REST API's routes, and the encoding of its responses."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from klamm.server.cluster_client import ClusterClient
 
 Operation = Callable[[Call], "Work[Any]"]
-"""Returns the tree of the response, or a status with it, or the whole response."""
+"""A route's handler. It returns a JSON value, a (status, JSON value) pair, or a complete `Response`."""
 
 _JSON: Final = "application/json"
 _CLUSTER: Final = "/v3/clusters/{cluster}"
@@ -78,7 +78,7 @@ _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
 
 
 class RestApi:
-    """The handler for the HTTP server."""
+    """The REST API's HTTP handler."""
 
     def __init__(self, cluster: ClusterClient, schemas: Schemas, steps: Scope) -> None:
         self._cluster, self._schemas, self._steps = cluster, schemas, steps
@@ -108,7 +108,7 @@ class RestApi:
 
 
 def _wants_json(request: Request) -> bool:
-    """Whether the client asks for plain JSON. The bodies are the same."""
+    """Return whether the client accepts `application/json`. This only affects the response's content type."""
     return _JSON in request.headers.get("accept", "").lower()
 
 
@@ -119,7 +119,7 @@ def _respond(operation: Operation, call: Call, content_type: str) -> Work[Respon
         return _failed(error, content_type)
     except KafkaError as error:
         return _failed(from_kafka(error), content_type)
-    except UnicodeEncodeError:  # JSON can have half of a surrogate pair
+    except UnicodeEncodeError:  # JSON can contain a lone surrogate
         return _failed(RestError(400, "Bad Request: the request has a text that is not valid Unicode"), content_type)
     if isinstance(result, Response):
         return result if result.content_type or not result.body else result._replace(content_type=content_type)

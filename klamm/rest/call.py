@@ -1,4 +1,4 @@
-"""One request to the API."""
+"""One REST request, with helpers that parse its path and body."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _CREATION_ATTEMPTS: Final = 3
 
 
 class Call:
-    """`path`: the named segments of the path."""
+    """One request to the REST API. `path` maps the route's placeholders, such as `topic`, to their values."""
 
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
@@ -39,7 +39,7 @@ class Call:
 
     @property
     def base_url(self) -> str:
-        """The address that the client has used."""
+        """The scheme and host that the client used for this request."""
         is_encrypted = http_listener(self.cluster.broker.config).security_protocol.endswith("SSL")
         return f"{'https' if is_encrypted else 'http'}://{self.request.headers.get('host', 'localhost')}"
 
@@ -49,20 +49,23 @@ class Call:
         return self.request.headers.get("content-type", "").partition(";")[0].strip().lower()
 
     def find_topic(self) -> TopicImage | None:
-        """The topic in the path."""
+        """Return the topic named in the path, or None if it does not exist."""
         return self.cluster.image.topics.by_name.get(self.path["topic"])
 
     def topic(self) -> TopicImage:
-        """The same for one that must exist. Raises RestError."""
+        """Return the topic named in the path. Raises RestError if it does not exist."""
         topic = self.find_topic()
         if topic is None:
             raise topic_not_found()
         return topic
 
     def topic_or_new(self) -> Work[TopicImage | None]:
-        """The same for one that is created if the settings allow it. Raises RestError if the user may not."""
+        """Return the topic named in the path, auto-creating it if that is enabled, or else None.
+
+        Raises RestError if the user is not allowed to create the topic.
+        """
         name, broker, context = self.path["topic"], self.cluster.broker, context_of(self.request)
-        # The first attempt after a deletion does not wait for the new topic.
+        # Retry, because the first attempt after a deletion returns before the new topic exists.
         for _ in range(_CREATION_ATTEMPTS):
             if self.find_topic() is not None or not broker.topics.auto_create:
                 break
@@ -80,23 +83,26 @@ class Call:
         return self.cluster.run(producer.produce(records, broker.kafka_clock.time_ms()))
 
     def schema_values(self, topic: str) -> SchemaValues:
-        """Who may register schemas follows the rule of the Schema Registry."""
+        """Return a serializer for this request.
+
+        As in the Schema Registry, registering schemas needs WRITE on `_schemas`.
+        """
         refused = refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS])
         return SchemaValues(self.schemas, topic, len(self.request.body), may_register=not refused)
 
     def aside(self, work: Callable[[], R]) -> Work[R]:
-        """Do work on a thread if the request is long."""
+        """Run `work`, on a worker thread if the request body is large."""
         return self.schemas.aside(work, len(self.request.body))
 
     def number(self, name: str) -> int:
-        """A number in the path. Raises RestError."""
+        """Parse a numeric path segment. Raises RestError if it is not a number."""
         text = self.path[name]
         if text.isascii() and text.isdigit() and len(text) < 10:
             return int(text)
         raise RestError(404, f"{text!r} is not a number")
 
     def body(self) -> Work[Json]:
-        """Raises RestError."""
+        """Parse the body as a JSON object. Raises RestError if it is invalid."""
         return self.aside(self._body)
 
     def _body(self) -> Json:
@@ -110,7 +116,10 @@ class Call:
         return as_object(tree, "the body")
 
     def _text(self) -> str:
-        """The body in the `charset` of its type, by default UTF-8 or what its first bytes say. Raises RestError."""
+        """Decode the body with the content type's `charset`, or else with the detected UTF encoding.
+
+        Raises RestError.
+        """
         body, parameters = self.request.body, self.request.headers.get("content-type", "").split(";")[1:]
         named = dict((part.strip().lower().partition("=")[::2]) for part in parameters).get("charset", "").strip("\"' ")
         charset = named if named not in ("", "utf-8", "utf8") else json.detect_encoding(body)
@@ -122,7 +131,10 @@ class Call:
             raise RestError(400, f"the body is not {charset}; the content type can name another charset") from None
 
     def bodies(self) -> Iterator[tuple[Json | RestError, int]]:
-        """The objects of a stream of JSON with their lengths, with or without line ends. Invalid JSON is the last."""
+        """Yield (object, length) for each JSON value in the body, with or without newlines between them.
+
+        A value that is not an object yields a RestError instead. So does a syntax error, which also ends the iteration.
+        """
         text = self._text()
         decoder, at = exact_decoder(text), 0
         while at < len(text):

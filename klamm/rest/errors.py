@@ -58,7 +58,7 @@ class RestError(Exception):
 
 
 def from_kafka(error: KafkaError) -> RestError:
-    """The error that the proxy has for an error of Kafka."""
+    """Convert a Kafka error to the error that Confluent's REST Proxy returns for it."""
     info = errors.info(error.code)
     message = error.message or info.message
     if error.code in _BAD_REQUESTS:

@@ -1,4 +1,4 @@
-"""`GET /topics/T/records`: records as lines of JSON, up to the present end or as they come."""
+"""`GET /topics/T/records` streams records as JSON Lines, up to the current end offsets or continuously."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _WAIT_MS: Final = 500
 
 
 class Query(NamedTuple):
-    """`limit` and `timeout_ms` None: no limit."""
+    """The parsed query parameters. `limit` and `timeout_ms` are None if there is no limit."""
 
     start: Position
     partitions: list[int]
@@ -46,7 +46,7 @@ class Query(NamedTuple):
 
 
 def respond(steps: Scope, call: Call) -> Work[Response]:
-    """Raises RestError and KafkaError for what is wrong with the request."""
+    """Start streaming records. Raises RestError or KafkaError for an invalid request, before anything is sent."""
     topic = call.topic()
     query = _query(call, topic)
     partitions = [(topic.name, index) for index in query.partitions]
@@ -87,7 +87,7 @@ def _stream(call: Call, query: Query, reader: Reader, body: StreamedBody) -> Wor
     except Exception:
         log.exception("the records of %s are incomplete", call.path["topic"])
     finally:
-        body.abort()  # unless it is closed
+        body.abort()  # does nothing after close()
         if query.follows:
             cluster.close()
 
@@ -106,7 +106,7 @@ def _line(schemas: Schemas, form: str, consumed: Consumed) -> Work[str]:
 
 def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> Work[str]:
     data = getattr(consumed.record, part)
-    with suppress(ValueError):  # other data that begins like a value with a schema
+    with suppress(ValueError):  # the data only looks as if it had a schema id
         if form in _DECODING and (
             known := (yield from schemas.of_record(consumed.partition[0], part, data, consumed.record.headers))
         ):
@@ -116,7 +116,9 @@ def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> 
 
 
 def _shown(data: bytes | None, form: str) -> str:
-    """The JSON for a key or value. `auto`: JSON as it is, else text, else base64 in an object."""
+    """Format a key or value as JSON. With `auto`, JSON is embedded, UTF-8 becomes a string, the rest
+    `{"base64": ...}`.
+    """
     if data is None:
         return "null"
     if form == "binary":
@@ -129,7 +131,7 @@ def _shown(data: bytes | None, form: str) -> str:
 
 
 def _query(call: Call, topic: TopicImage) -> Query:
-    """Raises RestError."""
+    """Parse the query parameters. Raises RestError if they are invalid."""
     given = {name.strip().lower(): value.strip() for name, value in call.parameters.items()}
     for name in given:
         if name not in _PARAMETERS:

@@ -23,21 +23,24 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Form, Schemas
 
 KINDS: Final = {"AVRO": "AVRO", "JSONSCHEMA": "JSON", "PROTOBUF": "PROTOBUF"}
-"""The formats of requests, and the names of their schema types."""
+"""Request format -> the Schema Registry's schema type."""
 _FORMATS: Final = {kind: name for name, kind in KINDS.items()}
 _MISSING: Final = {"key": KEY_SCHEMA_MISSING, "value": VALUE_SCHEMA_MISSING}
 _STRATEGIES: Final = {"TOPIC_NAME": "{topic}-{part}", "RECORD_NAME": "{name}", "TOPIC_RECORD_NAME": "{topic}-{name}"}
 
 
 class SchemaValues:
-    """`size`: that of the request. `may_register`: the right of its user. All methods raise RestError."""
+    """Serializes the keys and values of one request. All methods raise RestError.
+
+    `size` is the request's size, and `may_register` says whether its user may register schemas.
+    """
 
     def __init__(self, schemas: Schemas, topic: str, size: int, *, may_register: bool) -> None:
         self._schemas, self._topic, self._may_register = schemas, topic, may_register
         self._budget = Budget(size)
 
     def for_request(self, format_name: str, part: str, body: Json) -> Work[Form | None]:
-        """For all keys or values of a request of version 2; None if it names no schema."""
+        """Return the schema for all keys or all values of a v2 request, or None if the request specifies none."""
         text = optional(body, f"{part}_schema", str, "a text")
         schema_id = optional(body, f"{part}_schema_id", int, "a number")
         if text is None and schema_id is None:
@@ -51,7 +54,10 @@ class SchemaValues:
             raise _failed(error) from None
 
     def encoded(self, form: Form | None, part: str, value: Any) -> bytes:
-        """Call it on a thread, for all records of version 2 at once."""
+        """Serialize a key or value of a v2 request.
+
+        Must run on a worker thread, which handles all of the request's records.
+        """
         if form is None:
             raise RestError(_MISSING[part], f"Request includes {part}s but does not include {part} schema")
         try:
@@ -60,7 +66,10 @@ class SchemaValues:
             raise _not_converted(error) from None
 
     def for_data(self, format_name: str, part: str, tree: Json, size: int) -> Work[tuple[bytes | None, Json]]:
-        """A key or value of version 3, in a record of `size` characters, and what its result says of the schema."""
+        """Serialize a key or value of a v3 record that is `size` characters long.
+
+        Also returns the result's schema fields.
+        """
         try:
             form, described = yield from self._named(format_name, part, tree)
         except ValueError as error:
@@ -92,7 +101,7 @@ class SchemaValues:
         return schema.form(), described | ({} if version is None else {"schema_version": version})
 
     def _subject(self, format_name: str, part: str, tree: Json) -> Work[str]:
-        """That of `subject_name_strategy`."""
+        """Derive the subject from `subject_name_strategy`."""
         strategy = (optional(tree, "subject_name_strategy", str, "a text") or "TOPIC_NAME").upper()
         if strategy not in _STRATEGIES:
             raise RestError(400, f"Bad Request: subject_name_strategy must be one of {', '.join(_STRATEGIES)}")
@@ -110,7 +119,7 @@ class SchemaValues:
         return _STRATEGIES[strategy].format(topic=self._topic, part=part, name=name)
 
     def _register(self, format_name: str, subject: str, text: str) -> Work[Json]:
-        """Without the right to register a schema, it must be known."""
+        """Register a schema. If the user may not register schemas, only look it up."""
         body, path = {"schema": text, "schemaType": KINDS[format_name]}, f"/subjects/{quote(subject, safe='')}"
         try:
             stored: Json = yield from self._schemas.ask(f"{path}/versions" if self._may_register else path, body)

@@ -31,13 +31,16 @@ class RestService(HttpService):
     paths = frozenset({"topics", "brokers", "v3"})
 
     def __init__(self, broker: Broker, network: Network, registry: Handler | None) -> None:
-        """`registry`: the Schema Registry of this broker, if it runs."""
+        """`registry` is the handler of this broker's Schema Registry, or None if none runs."""
         self._steps = Scope(broker.runtime.steps)
         self._cluster = ClusterClient(broker, "klamm-rest", _TIMEOUT_MS)
         self._api = RestApi(self._cluster, Schemas(registry, broker.runtime), self._steps)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
-        """For records, the right on their topic is enough."""
+        """Return the permissions that a request needs.
+
+        Producing and reading records need only WRITE or READ on the topic.
+        """
         paths, operation = (_PRODUCED, Operation.WRITE) if request.method == "POST" else (_READ, Operation.READ)
         found = paths.fullmatch(request.path)
         if found is None:

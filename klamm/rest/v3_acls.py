@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _FIELDS: Final = ("resource_type", "resource_name", "pattern_type", "principal", "host", "operation", "permission")
-"""The names of the fields of `Acl`."""
+"""The API's names for the fields of `Acl`, in the same order."""
 _CHOICES: Final = {
     "resource_type": RESOURCE_TYPES,
     "pattern_type": PATTERN_TYPES,
@@ -44,14 +44,16 @@ def create(call: Call) -> Work[Response]:
 
 
 def delete(call: Call) -> Work[Json]:
-    """As in Confluent's proxy, a request without parameters does not delete everything."""
+    """Delete matching ACLs. As in Confluent's proxy, the enum filters are required, so a bare request
+    deletes nothing.
+    """
     links, acl = Links(call), _parse(call.parameters, _CHOICES)
     deleted = yield from call.cluster.run(operations.delete_acls([acl]))
     return {"data": (yield from rows_of(deleted, lambda one: _row(links, one)))}
 
 
 def _parse(given: Mapping[str, Any], required: Collection[str]) -> Acl:
-    """An ACL or a filter. Raises RestError."""
+    """Parse an ACL or an ACL filter. Raises RestError if it is invalid."""
     for name in given.keys() - {*_FIELDS, "cluster_id"}:  # a misspelled filter would match too much
         raise RestError(400, f"Bad Request: an ACL has no field {name}; its fields are {', '.join(_FIELDS)}")
     values: list[Any] = []

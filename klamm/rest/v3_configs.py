@@ -20,7 +20,10 @@ _NO_CONTENT: Final = Response(204)
 
 
 class _Owner(NamedTuple):
-    """What has settings. `path`: that of their list. `crn`: the resource name of one, up to its name."""
+    """A config resource: a topic, a broker, or the cluster-wide broker defaults.
+
+    `path` is the URL path of its config list. `crn` is the prefix of its configs' resource names.
+    """
 
     resource_type: int
     name: str
@@ -32,7 +35,7 @@ class _Owner(NamedTuple):
 
 
 def _owner(call: Call) -> _Owner:
-    """The one in the path. Raises RestError."""
+    """Return the config resource named in the path. Raises RestError if it does not exist."""
     if "topic" in call.path:
         name = existing_topic(call).name
         path, crn = ("topics", name, "configs"), f"/topic={name}/config="
@@ -83,7 +86,7 @@ def _row(links: Links, owner: _Owner, row: Setting) -> Json:
 
 
 def setting_text(value: Any) -> str | None:
-    """Programs also send numbers and booleans."""
+    """Convert a config value to a string. Clients also send numbers and booleans."""
     return None if value is None else str(value).lower() if isinstance(value, bool) else str(value)
 
 
@@ -99,7 +102,7 @@ def reset_config(call: Call) -> Work[Response]:
 
 
 def alter_configs(call: Call) -> Work[Response]:
-    """Several settings: all or none."""
+    """Alter several configs atomically."""
     body, changes = (yield from call.body()), []
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
         entry = as_object(row, f"data[{number}]")

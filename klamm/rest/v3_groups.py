@@ -37,7 +37,7 @@ class Lag(NamedTuple):
 
 
 def _group(call: Call) -> Work[Group]:
-    """The group in the path. Raises RestError."""
+    """Describe the group named in the path. Raises RestError if it does not exist."""
     try:
         return (yield from call.cluster.run(describe_group(call.path["group"], _TYPES)))
     except KafkaError as error:
@@ -47,7 +47,7 @@ def _group(call: Call) -> Work[Group]:
 
 
 def _lags(call: Call, group: Group) -> Work[list[Lag]]:
-    """Those of the partitions that have an offset and can be read."""
+    """Return the lag of each partition that has a committed offset and a known end offset."""
     return [
         Lag(*row.partition, row.committed.offset, row.end, row.member)
         for row in (yield from call.cluster.run(group_lag(group)))
@@ -103,7 +103,7 @@ def consumer(call: Call) -> Work[Json]:
 
 
 def _member(call: Call) -> Work[Member]:
-    """The consumer in the path. Raises RestError."""
+    """Return the group member named in the path. Raises RestError if it does not exist."""
     for member in (yield from _group(call)).members:
         if member.member_id == call.path["consumer"]:
             return member

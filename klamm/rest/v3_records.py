@@ -25,11 +25,14 @@ _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestam
 _RECORDS_PER_STEP: Final = 50
 _LONG_RECORD: Final = 500
 _TIMESTAMP_MAX: Final = 253_402_300_799_999
-"""The end of the year 9999: later times have no text."""
+"""The end of the year 9999. Later times cannot be formatted."""
 
 
 def append(call: Call) -> Work[Response]:
-    """As in the proxy the status is 200, and each result has a code of its own."""
+    """Produce the records in the body.
+
+    As in Confluent's proxy, the status is 200 and each result has its own error code.
+    """
     links = Links(call)
     topic = yield from call.topic_or_new()
     if topic is None:
@@ -66,7 +69,7 @@ def append(call: Call) -> Work[Response]:
 
 
 def _record(call: Call, values: SchemaValues, body: Json, size: int) -> Work[tuple[NewRecord, Json]]:
-    """A record, and what the result says of its key and value."""
+    """Parse one record, and return it with the key and value descriptions for its result."""
     check_fields(body, _FIELDS)
     data: dict[str, bytes | None] = {}
     described: Json = {}
@@ -119,7 +122,7 @@ def _timestamp(value: Any) -> int | None:
 
 
 def parse_time(text: str) -> int:
-    """Milliseconds since 1970. A time without a zone is in UTC. Raises ValueError."""
+    """Parse an ISO 8601 time (UTC by default) into epoch milliseconds. Raises ValueError."""
     parsed = datetime.fromisoformat(text.strip())
     return round((parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp() * 1000)
 

@@ -22,7 +22,7 @@ _ROWS_PER_STEP: Final = 100
 
 
 class Links:
-    """Addresses and resource names in the cluster of this broker."""
+    """Builds v3 URLs and resource names. The constructor raises RestError if the path names another cluster."""
 
     def __init__(self, call: Call) -> None:
         self.cluster_id = call.cluster.broker.cluster_id
@@ -38,7 +38,7 @@ class Links:
         return {"related": self.url(*segments)}
 
     def resource(self, kind: str, path: Iterable[object], name: str, fields: Json) -> Json:
-        """`name`: the end of the resource name, such as `/topic=orders`."""
+        """Build a resource object. `name` is the suffix of its resource name, such as `/topic=orders`."""
         metadata = {"self": self.url(*path), "resource_name": f"crn:///kafka={self.cluster_id}{name}"}
         return {"kind": kind, "metadata": metadata, "cluster_id": self.cluster_id, **fields}
 
@@ -47,7 +47,7 @@ class Links:
 
 
 def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
-    """The rows of a list, made in steps."""
+    """Map `items` to rows, yielding to the event loop between chunks."""
     rows: list[Json] = []
     for part in in_parts(items, _ROWS_PER_STEP):
         rows += map(row, part)
@@ -56,7 +56,10 @@ def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
 
 
 def existing_topic(call: Call) -> TopicImage:
-    """The topic in the path. Raises RestError, with another code than version 2."""
+    """Return the topic named in the path.
+
+    If it does not exist, raise RestError with v3's code, which differs from v2's.
+    """
     found = call.find_topic()
     if found is None:
         raise RestError(40403, "This server does not host this topic-partition.")
@@ -64,7 +67,7 @@ def existing_topic(call: Call) -> TopicImage:
 
 
 def existing_broker(call: Call) -> BrokerRegistration:
-    """The broker in the path. Raises RestError."""
+    """Return the broker named in the path. Raises RestError if it does not exist."""
     found = call.cluster.image.cluster.brokers.get(call.number("broker"))
     if found is None:
         raise RestError(404, f"Broker {call.number('broker')} cannot be found.")

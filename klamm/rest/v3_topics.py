@@ -40,7 +40,8 @@ def cluster(call: Call) -> Work[Json]:
 
 def _cluster(call: Call, links: Links) -> Json:
     controller = call.cluster.broker.metadata.controller_id
-    if controller not in call.cluster.image.cluster.brokers:  # Kafka's metadata then names a broker, too
+    # In this case Kafka's Metadata response also names a broker.
+    if controller not in call.cluster.image.cluster.brokers:
         controller = call.cluster.broker.node_id
     fields = {
         "controller": links.related("brokers", controller),
@@ -148,7 +149,7 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
 
 
 def update_topic(call: Call) -> Work[Json]:
-    """Add partitions."""
+    """Increase a topic's partition count."""
     links, found = Links(call), existing_topic(call)
     count = optional((yield from call.body()), "partitions_count", int, "a number")
     if count is None:
@@ -241,7 +242,7 @@ def _replica(links: Links, name: str, index: int, registration: PartitionRegistr
 
 
 def reassignments(call: Call) -> Work[Json]:
-    """Those of the topic in the path, or of all."""
+    """List the ongoing reassignments of the topic named in the path, or of all topics."""
     links, name = Links(call), existing_topic(call).name if "topic" in call.path else None
     moving = yield from call.cluster.run(operations.list_reassignments())
     chosen = sorted(each for each in moving if name in (None, each[0]))

@@ -1,4 +1,4 @@
-"""The fields of requests, and their keys and values as bytes for the formats without a schema."""
+"""Validates request fields, and serializes keys and values in the formats that have no schema."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Json = dict[str, Any]
 
 
 def from_json(value: Any) -> bytes:
-    """Raises RestError."""
+    """Serialize a value as JSON. Raises RestError if it is nested too deeply."""
     try:
         return json_bytes(write_exact(value))
     except ValueError as error:
@@ -22,7 +22,7 @@ def from_json(value: Any) -> bytes:
 
 
 def from_base64(value: Any) -> bytes:
-    """Raises RestError."""
+    """Decode standard or URL-safe base64, with or without padding. Raises RestError if it is invalid."""
     if not isinstance(value, str):
         raise RestError(400, f"data={from_json(value).decode()[:200]} is not a base64 string.")
     text = "".join(value.split()).replace("-", "+").replace("_", "/")
@@ -33,7 +33,7 @@ def from_base64(value: Any) -> bytes:
 
 
 def from_text(value: Any) -> bytes:
-    """Raises RestError."""
+    """Encode a string as UTF-8. Raises RestError for other values."""
     if not isinstance(value, str):
         raise RestError(400, f"data={from_json(value).decode()[:200]} is not a string.")
     try:
@@ -47,26 +47,29 @@ ENCODERS: Final[dict[str, Encoder]] = {"JSON": from_json, "BINARY": from_base64,
 
 
 def encoded(encoder: Encoder, value: Any) -> bytes | None:
-    """JSON's null is a record without a key or value."""
+    """Serialize a value with `encoder`. JSON null becomes a null key or value."""
     return None if value is None else encoder(value)
 
 
 def as_object(tree: Any, name: str) -> Json:
-    """Raises RestError."""
+    """Return `tree` if it is a JSON object, and raise RestError otherwise."""
     if not isinstance(tree, dict):
         raise RestError(422, f"{name} must be a JSON object")
     return tree
 
 
 def check_fields(tree: Json, known: frozenset[str]) -> None:
-    """Refuse misspelt fields, which would be ignored otherwise. Raises RestError."""
+    """Raise RestError for unknown fields, so that misspelled ones are not silently ignored."""
     for name in tree:
         if name not in known:
             raise RestError(422, f"Unrecognized field: {name}; expected {', '.join(sorted(known))}")
 
 
 def optional(tree: Json, name: str, kind: type, text: str) -> Any:
-    """A field of the type `kind`, or None. A number can be a text. Raises RestError."""
+    """Return an optional field of type `kind`, or None. Integers can also be given as strings.
+
+    For another type, raises RestError; `text` describes the expected type in its message.
+    """
     value = tree.get(name)
     if kind is int and isinstance(value, str) and value.strip().removeprefix("-").isdecimal() and len(value) < 20:
         return int(value)

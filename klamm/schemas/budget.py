@@ -1,4 +1,6 @@
-"""Limits the work for values: a few bytes can stand for millions of items, and a schema for as many attempts."""
+"""Limits the work per value: a few bytes can expand to millions of items, and a schema can require millions
+of checks.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,10 @@ R = TypeVar("R")
 ITEMS_FREE: Final = 200_000
 ITEMS_PER_BYTE: Final = 32
 ITEMS_MAX: Final = 2_000_000
-"""Of one value, whatever its size."""
+"""The limit for a single value, regardless of its size."""
 LEVELS_MAX: Final = 100
 CHARACTERS_PER_ITEM: Final = 64
-"""Names and defaults come from the schema, so their length counts too."""
+"""Strings are charged by length, because long names and defaults from the schema can be repeated in the output."""
 
 
 class TooMuchWorkError(ValueError):
@@ -22,13 +24,16 @@ class TooMuchWorkError(ValueError):
 
 
 class Budget:
-    """For the values of one request, or for one record. `size`: their bytes."""
+    """The work budget for the values of one request or one record. `size` is their total size in bytes."""
 
     def __init__(self, size: int) -> None:
         self.left = ITEMS_FREE + ITEMS_PER_BYTE * size
 
     def run(self, work: Callable[[], R], most: int = ITEMS_MAX) -> R:
-        """Convert one value. Only `work` may call `spend` and `enter`. Raises ValueError."""
+        """Run `work`, which converts one value, with a limit of `most` items. Raises ValueError.
+
+        `spend` and `enter` may only be called from within `work`.
+        """
         meter = _Meter(min(self.left, most))
         token = _meter.set(meter)
         try:
@@ -48,10 +53,11 @@ class _Meter:
 
 
 _meter: Final = ContextVar[_Meter]("meter")
-"""The libraries call klamm back without an argument that could carry it."""
+"""A context variable, because the libraries' callbacks have no argument that could carry the meter."""
 
 
 def spend(items: int = 1) -> None:
+    """Charge `items` to the running budget. Raises TooMuchWorkError if it is exhausted."""
     meter = _meter.get()
     meter.spent += items
     if meter.spent > meter.limit:
@@ -62,7 +68,7 @@ def spend(items: int = 1) -> None:
 
 
 def enter(most: int = LEVELS_MAX) -> None:
-    """Begin a nested part."""
+    """Enter a nested value. Raises ValueError beyond `most` levels."""
     meter = _meter.get()
     meter.level += 1
     if meter.level > most:

@@ -1,6 +1,7 @@
-"""The JSON of keys and values, in which numbers keep their digits.
+"""Reads and writes the JSON of keys and values without reformatting numbers: `1.10` stays `1.10`.
 
-A thread that runs this gives way to the event loop: C code never runs for long without calling back.
+On a worker thread, these functions do not starve the event loop: C code never holds the GIL for long without calling
+back into Python.
 """
 
 from __future__ import annotations
@@ -14,16 +15,16 @@ from json.scanner import py_make_scanner  # type: ignore[attr-defined]
 from typing import Any, Final, NoReturn
 
 _AT_ONCE_MAX: Final = 400_000
-"""The C scanner takes up to 10 ms for a text of this length."""
+"""The C scanner takes up to 10 ms for this many characters."""
 _DIGITS_MAX: Final = 4000
 """Python refuses to convert much longer integers."""
 _HOOKED: Final = re.compile(r"[}0-9],")
-"""The end of an object or a number."""
+"""Matches the end of an object or a number, where the scanner calls a hook."""
 _TOKENS: Final = re.compile(r'(?:"[^"\\]*+(?:\\.[^"\\]*+)*+"|[^" \t\r\n]++){1,100}+')
 
 
 class Number(float):
-    """A number of JSON that is no plain integer, with its `text`."""
+    """A JSON number that is not a plain integer, with its original `text`."""
 
     __slots__ = ("text",)
 
@@ -35,7 +36,7 @@ class Number(float):
 
 
 class Quantity(str):
-    """The text of a decimal, a date or a time, and the `number` that it stands for."""
+    """A formatted decimal, date or time that also carries its underlying `number`."""
 
     number: Decimal | int
 
@@ -47,7 +48,7 @@ def quantity(text: str, number: Decimal | int) -> Quantity:
 
 
 def decimal_of(value: Any) -> Decimal | None:
-    """The exact value of a number or of its text; None for anything else."""
+    """Return the exact value of a finite number or numeric string, or None for anything else."""
     if isinstance(value, bool) or not isinstance(value, int | float | str):
         return None
     try:
@@ -70,13 +71,14 @@ def _nothing(_: object) -> None:
 
 
 def exact_decoder(text: str) -> json.JSONDecoder:
-    """For that text. Its methods raise ValueError and RecursionError."""
+    """Return a decoder that suits the size of `text`. Its methods raise ValueError and RecursionError."""
     if len(text) <= _AT_ONCE_MAX:
         return _SHORT
     decoder = json.JSONDecoder(
         parse_float=Number, parse_int=_integer, parse_constant=refuse_constant, object_hook=lambda tree: tree
     )
-    # Other threads run when the C scanner calls a hook. Without any in many items, the slow one of Python must do.
+    # Other threads only run when the C scanner calls a hook. If a long stretch has no hooks, use the slower Python
+    # scanner.
     for start in range(0, len(text), _AT_ONCE_MAX // 2):
         end = start + _AT_ONCE_MAX // 2
         if text.count(",", start, end) > 1000 and not _HOOKED.search(text, start, end):
@@ -92,7 +94,7 @@ _CHECKING: Final = json.JSONDecoder(
 
 
 def read_exact(text: str) -> Any:
-    """Raises ValueError, also for NaN and Infinity."""
+    """Parse JSON, preserving the digits of numbers. Raises ValueError for invalid JSON, including NaN and Infinity."""
     try:
         return exact_decoder(text).decode(text)
     except RecursionError:
@@ -108,12 +110,12 @@ def is_json(text: str) -> bool:
 
 
 def without_spaces(text: str) -> str:
-    """The tokens of valid JSON, on one line."""
+    """Remove the whitespace between the tokens of valid JSON."""
     return "".join(_TOKENS.findall(text) if len(text) < 50_000 else [match[0] for match in _TOKENS.finditer(text)])
 
 
 def write_exact(value: Any, space: str = "") -> str:
-    """The text of a value without NaN or Infinity. `space` follows commas and colons. Raises ValueError."""
+    """Serialize a value that contains no NaN or Infinity. `space` follows commas and colons. Raises ValueError."""
     pieces: list[str] = []
     try:
         _write(value, pieces.append, f",{space}", f":{space}")
@@ -144,5 +146,5 @@ def _write(value: Any, add: Callable[[str], None], comma: str, colon: str) -> No
 
 
 def json_bytes(text: str) -> bytes:
-    """Half of a surrogate pair, which UTF-8 lacks, becomes its escape in JSON."""
+    """Encode JSON as UTF-8. A lone surrogate, which UTF-8 cannot represent, becomes a JSON escape."""
     return text.encode("utf-8", "backslashreplace")

@@ -1,6 +1,6 @@
-"""JSON as Jackson, the Java library of Confluent's registry, reads and writes it.
+"""Reads and writes JSON like Jackson, the Java library that Confluent's registry uses.
 
-The text of a schema decides its id, so each byte counts.
+A schema's stored text determines its id, so the output must match byte for byte.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ _LONG: Final = 200_000
 _CONTROL: Final = re.compile(r"\\u00[01][0-9a-f]")
 _BACKSLASH_OR_CONTROL: Final = re.compile(rf"\\\\|{_CONTROL.pattern}")
 _COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")|/\*.*?\*/|//[^\n]*|("|/\*)', re.DOTALL)
-"""The last group: a string or a comment without an end."""
+"""The last group matches an unterminated string or comment."""
 
 
 class ExactFloat(float):
-    """A number that is written again with its own digits, as Java's `BigDecimal` does."""
+    """A float that keeps its digits when it is written back, like Java's `BigDecimal`."""
 
     __slots__ = ("text",)
 
@@ -34,8 +34,8 @@ class ExactFloat(float):
 
 
 def read_json(text: str | bytes, *, allows_comments: bool = False, is_exact: bool = False) -> Any:
-    """Parse a text. Raises ValueError, also for NaN and Infinity, and for nesting that is too deep."""
-    # The parser keeps all other threads waiting, except while it calls a function of Python.
+    """Parse JSON. Raises ValueError if it is invalid, contains NaN or Infinity, or is nested too deeply."""
+    # The C parser holds the GIL except during Python callbacks, so long inputs get no-op hooks.
     hooks: dict[str, Any] = {"object_hook": _same, "parse_int": _integer} if len(text) > _LONG else {}
     try:
         return json.loads(text, parse_constant=refuse_constant, parse_float=ExactFloat if is_exact else None, **hooks)
@@ -56,13 +56,13 @@ def _integer(text: str) -> int:
 
 
 def _without_comment(match: re.Match[str]) -> str:
-    if match[2]:  # to go on would mean to search the rest of the text again, for each further one
+    if match[2]:  # fail now: continuing would rescan the rest of the text for each further opener
         raise ValueError("a comment has no end" if match[2] == "/*" else "a string has no end")
     return match[1] or " "
 
 
 def compact_json(tree: Any) -> str:
-    """The text for responses and records, where the form of numbers does not matter."""
+    """Serialize a response or record, for which the formatting of numbers does not matter."""
     return json.dumps(tree, ensure_ascii=False, separators=(",", ":"))
 
 
@@ -84,7 +84,7 @@ def _with_upper_case_digits(match: re.Match[str]) -> str:
 
 
 def write_json(value: Any, *, is_sorted: bool = False) -> str:
-    """The compact text of a parsed value. `is_sorted`: with the properties of all objects in order."""
+    """Serialize a parsed value compactly. `is_sorted` sorts the keys of all objects."""
     if isinstance(value, str):
         return json_string(value)
     if value is None:
@@ -102,7 +102,7 @@ def write_json(value: Any, *, is_sorted: bool = False) -> str:
 
 
 def double_text(value: float) -> str:
-    """Java's `Double.toString`."""
+    """Format a number like Java's `Double.toString`."""
     if isnan(value) or isinf(value):
         return '"NaN"' if isnan(value) else '"Infinity"' if value > 0 else '"-Infinity"'
     if value == 0 or 1e-3 <= abs(value) < 1e7:

@@ -1,4 +1,4 @@
-"""The three kinds of schemas by their names in the registry. The code of each is imported with its first schema."""
+"""Dispatches on the registry's schema type: AVRO, JSON or PROTOBUF. Each type's code is imported on first use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def parse(kind: str, text: str, referenced: Sequence[Referenced], is_new: bool) -> ParsedSchema:
-    """New schemas are checked more strictly. Raises InvalidSchemaError."""
+    """Parse a schema of the type `kind`, with stricter checks if `is_new` is set. Raises InvalidSchemaError."""
     if kind == "AVRO":
         from klamm.schemas.avro.kind import parse as parse_avro
 
@@ -29,9 +29,9 @@ def parse(kind: str, text: str, referenced: Sequence[Referenced], is_new: bool) 
 
 
 def codecs(kind: str, text: str, referenced: Sequence[tuple[str, str]]) -> dict[tuple[int, ...], Codec]:
-    """By the indexes of their messages, which only Protobuf has. Raises ValueError and RecursionError.
+    """Build a schema's codecs, keyed by Protobuf message indexes; Avro and JSON Schema have the single key `()`.
 
-    `referenced`: names and texts, each after those that it refers to.
+    `referenced` holds (name, text) pairs in dependency order. Raises ValueError or RecursionError.
     """
     if kind == "JSON":
         from klamm.schemas.json_schema.values import JsonSchemaCodec

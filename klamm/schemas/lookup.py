@@ -1,7 +1,7 @@
-"""Finds the schema of a key or value in a Schema Registry, and converts it without holding up the event loop.
+"""Looks up the schema of a key or value in a Schema Registry, and converts values without blocking the event loop.
 
-Confluent's serializers name the schema before the value, or in a header: a zero byte and the id, or the byte 1 and the
-GUID. For Protobuf the indexes of the message follow.
+Confluent's serializers identify the schema in a prefix of the value or in a header: either the byte 0 and the id, or
+the byte 1 and the GUID. For Protobuf, the message indexes follow.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 Headers = Iterable[tuple[str, bytes | None]]
 _Texts = tuple[str, str, tuple[tuple[str, str], ...]]
-"""The kind and text of a schema, and the names and texts of all that it refers to."""
+"""A cache key: a schema's type and text, and the names and texts of all its references."""
 
 SMALL_BYTES: Final = 16384
-"""Larger values are converted on a thread."""
+"""Larger values are converted on a worker thread."""
 _QUICK_ITEMS: Final = 1000
-"""So are those that turn out to have more items: these take about 3 ms."""
+"""Values that turn out to have more items also move to a worker thread. This many items take about 3 ms."""
 _STEP_ITEMS: Final = 100
 _PREFIX_BYTES: Final = {0: 5, 1: 17}
 _CACHED_MAX: Final = 500
@@ -43,7 +43,7 @@ _CACHED_LENGTH_MAX: Final = 4_000_000
 
 
 class NoSchemaError(ValueError):
-    """The registry does not have what was asked for, or refuses the request with this `status`."""
+    """The registry does not have the requested item, or has rejected the request. `status` is the HTTP status."""
 
     def __init__(self, message: str, status: int = 404) -> None:
         super().__init__(message)
@@ -51,7 +51,11 @@ class NoSchemaError(ValueError):
 
 
 class Schema(NamedTuple):
-    """`kind`: AVRO, JSON or PROTOBUF. `context`: the prefix of its subjects, such as `:.team:`; empty by default."""
+    """A registered schema with its codecs.
+
+    `kind` is AVRO, JSON or PROTOBUF. `context` is its subjects' prefix, such as `:.team:`, or "" for the default
+    context.
+    """
 
     id: int
     kind: str
@@ -59,7 +63,7 @@ class Schema(NamedTuple):
     codecs: dict[tuple[int, ...], Codec]
 
     def form(self, message: str = "") -> Form:
-        """With the message of that name, by default the first one. Raises ValueError."""
+        """Return the `Form` for writing the named Protobuf message, by default the first one. Raises ValueError."""
         named = [indexes for indexes, codec in self.codecs.items() if codec.name == message or not indexes]
         named = named or [indexes for indexes, codec in self.codecs.items() if codec.name.endswith(f".{message}")]
         if not self.codecs or (message and len(named) != 1):
@@ -71,14 +75,17 @@ class Schema(NamedTuple):
 
 
 class Form(NamedTuple):
-    """How a key or value is written: `prefix`, and then the bytes of `codec`. The prefix is empty beside a header."""
+    """The wire format of a key or value: `prefix`, followed by the bytes from `codec`.
+
+    The prefix is empty if a header identifies the schema.
+    """
 
     schema: Schema
     codec: Codec
     prefix: bytes
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
-        """See `Codec`, and call it through `Schemas.convert`."""
+        """Deserialize a value; see `Codec.read`. Must be called through `Schemas.convert`."""
         return self.codec.read(data[len(self.prefix) :], is_readable=is_readable)
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
@@ -86,20 +93,21 @@ class Form(NamedTuple):
 
 
 def naming_header(part: str, headers: Headers) -> bytes | None:
-    """The header that names the schema of the `key` or the `value`."""
+    """Return the value of the schema id header for `part` ("key" or "value"), or None."""
     return dict(headers).get(f"__{part}_schema_id") if headers else None
 
 
 class Schemas:
-    """What a registry has at one moment: ids can get other schemas, so use a `fresh` one for each request.
+    """A caching Schema Registry client. Use `fresh` for each request, because an id can be reassigned to another
+    schema.
 
-    `registry` None: there is none. `runtime` None: all work is done at once.
+    `registry` is None if no registry runs. If `runtime` is None, all work runs synchronously on the calling thread.
     """
 
     def __init__(self, registry: Handler | None, runtime: Runtime | None = None) -> None:
         self._registry, self._runtime = registry, runtime
         self._compiled: dict[_Texts, dict[tuple[int, ...], Codec] | str] = {}
-        """Codecs, or why there are none. Shared with the fresh ones."""
+        """The compiled codecs, or the error message if compiling failed. Shared with `fresh` copies."""
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
         self._step_items = 0
@@ -109,12 +117,13 @@ class Schemas:
         return self._registry is not None
 
     def fresh(self) -> Schemas:
+        """Return a client with an empty response cache. Compiled codecs remain shared."""
         schemas = Schemas(self._registry, self._runtime)
         schemas._compiled = self._compiled
         return schemas
 
     def of_record(self, topic: str, part: str, data: bytes | None, headers: Headers = ()) -> Work[Form | None]:
-        """That of a `key` or `value`; None if it names no schema that exists. Raises ValueError."""
+        """Return the `Form` of a record's key or value, or None if it has no known schema id. Raises ValueError."""
         header = naming_header(part, headers)
         start = header or data
         if self._registry is None or data is None or not start or start[0] > bool(header):
@@ -130,14 +139,14 @@ class Schemas:
         except NoSchemaError as error:
             if header or error.status != 404:
                 raise
-            return None  # other data that begins like this, such as a long
+            return None  # data that only looks like a schema id, such as a long
         indexes, end = _read_indexes(start, end) if schema.kind == "PROTOBUF" else ((), end)
         if indexes not in schema.codecs:
             raise ValueError(f"schema {schema.id} has no message {list(indexes)}")
         return Form(schema, schema.codecs[indexes], b"" if header else start[:end])
 
     def with_id(self, schema_id: int, subject: str) -> Work[Schema]:
-        """Each context has ids of its own: `subject` names one, or is looked for in all. Raises ValueError."""
+        """Fetch a schema by id. Ids are per context, so `subject` selects one; see `_context_of`. Raises ValueError."""
         if (schema := self._found.get((schema_id, subject))) is None:
             if self._registry is not None and not 0 <= schema_id < 1 << 31:
                 raise NoSchemaError(f"There is no schema with id {schema_id}")
@@ -153,13 +162,13 @@ class Schemas:
         return schema
 
     def of_subject(self, subject: str, version: int | None = None) -> Work[tuple[Schema, int]]:
-        """With its version, by default the latest. Raises ValueError."""
+        """Return a subject's schema and version number, by default the latest. Raises ValueError."""
         path = f"/subjects/{quote(subject, safe='')}/versions/{'latest' if version is None else version}"
         stored = yield from self.ask(path)
         return (yield from self.with_id(stored["id"], _context(stored["subject"]) or ":.:")), stored["version"]
 
     def codecs_of(self, content: dict[str, Any], context: str = "") -> Work[dict[tuple[int, ...], Codec]]:
-        """For a schema as the registry's API has it. Raises ValueError."""
+        """Compile a schema, given as the registry's JSON representation, with its references. Raises ValueError."""
         referenced: dict[str, str] = {}
         yield from self._resolve(content, context, referenced, set())
         texts = _kind(content), content["schema"], tuple(referenced.items())
@@ -179,7 +188,9 @@ class Schemas:
         return codecs
 
     def ask(self, path: str, body: dict[str, Any] | None = None) -> Work[Any]:
-        """The response of the registry to a GET, or to a POST of `body`. Raises NoSchemaError."""
+        """Send the registry a GET request, or a POST if `body` is given, and return the cached JSON. Raises
+        NoSchemaError.
+        """
         if self._registry is None:
             raise NoSchemaError("the Schema Registry is off; start the broker with --registry or --http", 503)
         key = path, b"" if body is None else json.dumps(body).encode()
@@ -202,9 +213,10 @@ class Schemas:
         return content
 
     def convert(self, work: Callable[[], R], size: int, budget: Budget | None = None) -> Work[R]:
-        """Run the work of a codec for a value of `size` bytes, by default with a budget of its own.
+        """Run a codec call for a value of `size` bytes, by default with a new budget. Raises ValueError.
 
-        The work may be done twice. Raises ValueError.
+        Small values are first tried on the event loop, and rerun on a worker thread if they are too expensive. So
+        `work` may be called twice.
         """
         budget = budget or Budget(size)
         if self._runtime is None or size > SMALL_BYTES:
@@ -222,23 +234,27 @@ class Schemas:
         return (yield from self.on_thread(partial(budget.run, work), size))
 
     def aside(self, work: Callable[[], R], size: int) -> Work[R]:
-        """Do work on a thread, unless it is for a small input."""
+        """Run `work` on a worker thread, or directly if the input is small."""
         return work() if size <= SMALL_BYTES else (yield from self.on_thread(work, size))
 
     def on_thread(self, work: Callable[[], R], size: int = 0) -> Work[R]:
-        """Large inputs have a thread of their own, so small ones do not wait for them."""
+        """Run `work` on a worker thread. Large inputs use a separate thread, so that they do not delay small ones."""
         if self._runtime is None:
             return work()
         result: R = yield self._runtime.in_thread(work, "values" if size <= SMALL_BYTES else "large-values")
         return result
 
     def _context_of(self, schema_id: int, subject: str) -> Work[str]:
-        """The one in which the subject has the id; else another subject of its topic; else the first with the id."""
+        """Choose the context in which to resolve a schema id.
+
+        A qualified subject names its context. Otherwise prefer the context where `subject` has the id, then one where
+        another subject of the same topic has it, then the first that has it at all.
+        """
         if subject.startswith(":."):
             return _context(subject)
         try:
             contexts = [_context(f":{name}:") for name in (yield from self.ask("/contexts"))]
-        except NoSchemaError:  # not every registry has them
+        except NoSchemaError:  # not every registry supports contexts
             return ""
         ranks, of_topic = [(3, "")], f"{subject.rpartition('-')[0]}-"
         for context in contexts if len(contexts) > 1 else ():
@@ -250,7 +266,7 @@ class Schemas:
         return min(ranks)[1]
 
     def _resolve(self, content: dict[str, Any], context: str, texts: dict[str, str], seen: set[str]) -> Work[None]:
-        """Add the texts of the references, each after those that it refers to."""
+        """Add the texts of all transitive references to `texts`, in dependency order."""
         for reference in content.get("references") or ():
             if reference["name"] not in seen:
                 seen.add(reference["name"])
@@ -276,7 +292,7 @@ def _length(texts: _Texts) -> int:
 
 
 def _context(subject: str) -> str:
-    """The prefix of a subject in a context other than the default one."""
+    """Return a subject's context prefix, such as `:.team:`, or "" for the default context."""
     name = subject[1:].partition(":")[0] if subject.startswith(":.") else "."
     return "" if name == "." else f":{name}:"
 
@@ -286,7 +302,10 @@ def _in_context(context: str, separator: str) -> str:
 
 
 def _read_indexes(data: bytes, position: int) -> tuple[tuple[int, ...], int]:
-    """Those of a message in its file, and their end. A zero byte is the first message."""
+    """Read the Protobuf message indexes, and return them with the next position.
+
+    A zero byte means the first message.
+    """
     indexes = []
     try:
         count, position = read_varlong(data, position)

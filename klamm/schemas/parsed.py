@@ -1,4 +1,4 @@
-"""The interface of the kinds of schemas."""
+"""The interface that all schema types implement, and their shared limits."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from klamm.tuples import NamedTuple
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s-]+={0,2}")
 NAME_LENGTH_MAX: Final = 1000
-"""Of a full name. Each type in a namespace repeats it."""
+"""The maximum length of a full name. Long namespaces are costly, because every type in them repeats them."""
 CHANGES_MAX: Final = 1000
-"""A type that is used in many places has its changes in each, and their number can double with each level."""
+"""The maximum number of changes to report. A reused type's changes repeat at each use, which can grow exponentially."""
 STEPS_MAX: Final = 1_000_000
-"""Of one comparison, or of the checks of one schema. A schema of 1 MiB takes up to half of them."""
+"""The step limit for one comparison or one schema's validation. A 1 MiB schema takes up to half of it."""
 
 
 class InvalidSchemaError(ValueError):
@@ -21,59 +21,62 @@ class InvalidSchemaError(ValueError):
 
 
 class Work:
-    """Counts work that can grow faster than the schemas do."""
+    """Counts the steps of work that can grow faster than linearly with the schema size."""
 
     def __init__(self) -> None:
         self._left = STEPS_MAX
 
     def take(self, count: int = 1) -> None:
-        """Raises InvalidSchemaError."""
+        """Count steps. Raises InvalidSchemaError beyond `STEPS_MAX`."""
         self._left -= count
         if self._left < 0:
             raise InvalidSchemaError(f"too many alternatives have to be tried: the limit is {STEPS_MAX:,} steps")
 
 
 class ParsedSchema(Protocol):
-    """A schema of one kind."""
+    """A parsed Avro, JSON or Protobuf schema."""
 
     @property
     def text(self) -> str:
-        """The text to store. It decides whether two schemas are the same one."""
+        """The canonical text to store. Schemas are identical if their texts are equal."""
         ...
 
     @property
     def normal_text(self) -> str:
-        """The text to store if the client wants it normalized."""
+        """The text to store if the client asks for normalization."""
         ...
 
     @property
     def comparable_text(self) -> str:
-        """Equal for schemas that differ only in what a lookup ignores."""
+        """The text that lookups compare. It omits differences that a lookup ignores."""
         ...
 
     def former_text(self, *, is_normal: bool) -> str:
-        """The text that klamm 0.1 stored, which is not always Confluent's. Stored schemas are found by it."""
+        """Return the text that klamm 0.1 would have stored, which can differ from Confluent's.
+
+        Used to find old schemas.
+        """
         ...
 
     def formatted(self, form: str) -> str:
-        """The text in another form, such as `resolved`; the ordinary text if this kind does not have it."""
+        """Return the text in another format, such as `resolved`, or the ordinary text if that format is unsupported."""
         ...
 
     def problems(self, writer: ParsedSchema, names: tuple[str, str], *, is_lenient: bool) -> list[str]:
-        """Why this schema cannot read the data of `writer`, a schema of the same kind; empty if it can.
+        """Return the reasons why this schema cannot read data written with `writer`, a schema of the same type.
 
-        `names` says which of the two is the `new` and which the `old` one, for the texts.
+        `names` holds the labels of this schema and of `writer` for the messages: "new" and "old", in either order.
         """
         ...
 
 
 class Referenced(NamedTuple):
-    """A schema that another one refers to, directly or not."""
+    """A directly or transitively referenced schema, with the reference's name."""
 
     name: str
     schema: ParsedSchema
 
 
 def is_descriptor(text: str) -> bool:
-    """Whether a Protobuf schema is a descriptor in base64: a .proto file has other characters, too."""
+    """Return whether a Protobuf schema is a base64 descriptor. A .proto file always contains non-base64 characters."""
     return _BASE64.fullmatch(text.rstrip()) is not None

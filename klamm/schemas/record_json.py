@@ -1,6 +1,7 @@
-"""Records as lines of JSON, which `klamm consume` writes and `klamm produce` reads.
+"""The JSON Lines format for records, which `klamm consume` writes and `klamm produce` reads.
 
-A key, value or header value is a string if it is UTF-8, otherwise `{"base64": "..."}`, or null. So nothing is lost.
+A key, value or header value is null, a string if it is valid UTF-8, or else `{"base64": "..."}`. So the format is
+lossless.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 PARTS: Final = ("key", "value")
 SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
-"""By the extension of a file."""
+"""Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 
@@ -37,9 +38,9 @@ def as_json(
 
 
 class DecodedRecord(NamedTuple):
-    """A record with the content of a key or value that has a schema, and the bytes of one that has none.
+    """A record whose key and value are deserialized if they have a schema, and are raw bytes otherwise.
 
-    `error`: why one that names a schema is not decoded.
+    `error` says why a key or value with a schema id could not be deserialized.
     """
 
     topic: str
@@ -61,15 +62,15 @@ class DecodedRecord(NamedTuple):
 
 
 def from_json(line: bytes) -> NewRecord:
-    """The record of a line, without its topic and offset. Other JSON as a key or value is sent as its text.
+    """Parse a line into a record, ignoring its topic and offset. Raises ValueError.
 
-    Raises ValueError.
+    Keys and values that are objects, arrays or numbers are sent as JSON.
     """
     return from_object(read_json_line(line, is_strict=False))
 
 
 def read_json_line(line: bytes, *, is_strict: bool) -> Any:
-    """Numbers keep their digits. `is_strict`: without NaN and Infinity, which Python writes. Raises ValueError."""
+    """Parse a line without reformatting numbers. `is_strict` rejects NaN and Infinity. Raises ValueError."""
     try:
         return read_exact(line.decode()) if is_strict else LENIENT.decode(line.decode())
     except (ValueError, RecursionError) as error:
@@ -77,7 +78,7 @@ def read_json_line(line: bytes, *, is_strict: bool) -> Any:
 
 
 def from_object(row: Any) -> NewRecord:
-    """The same for a parsed line."""
+    """Convert a parsed line into a record, like `from_json`."""
     if not isinstance(row, dict) or "value" not in row or row.keys() - {*_FIELDS, *_OF_SCHEMAS}:
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
     for part in PARTS:

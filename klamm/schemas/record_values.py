@@ -1,6 +1,7 @@
-"""Lines of JSON whose keys and values are described by schemas, for commands and controls.
+"""Converts between records and JSON lines whose keys and values have schemas, for the CLI and controls.
 
-`key_schema` and `value_schema` of a line name the schemas; with null, a part is as in `record_json.py`.
+A line's `key_schema` and `value_schema` select the schemas. If one is null, that key or value uses the format of
+`record_json.py`.
 """
 
 from __future__ import annotations
@@ -23,11 +24,14 @@ if TYPE_CHECKING:
 
 _NOT_FOUND: Final = 404
 _CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "message": str, "base64": str}
-"""The fields of an object that names a schema."""
+"""The fields and types of a `key_schema` or `value_schema` object."""
 
 
 class Decoded(NamedTuple):
-    """A key or value. Without a `schema`, `content` is its bytes, and `error` is why, if it names a schema."""
+    """A deserialized key or value.
+
+    If `schema` is None, `content` is the raw bytes, and `error` says why if decoding failed.
+    """
 
     content: Any
     schema: dict[str, Any] | None = None
@@ -44,7 +48,7 @@ def decode_record(
     value: bytes | None,
     headers: Headers,
 ) -> Work[DecodedRecord]:
-    """Raises NoSchemaError if the registry fails or refuses."""
+    """Deserialize a record's key and value. Raises NoSchemaError if the registry fails or rejects the request."""
     keyed = yield from decode(schemas, topic, "key", key, headers)
     valued = yield from decode(schemas, topic, "value", value, headers)
     error = "; ".join(filter(None, (keyed.error, valued.error))) or None
@@ -53,7 +57,7 @@ def decode_record(
 
 
 def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers: Headers) -> Work[Decoded]:
-    """The same for its "key" or its "value"."""
+    """Deserialize one part of a record, "key" or "value". Raises NoSchemaError like `decode_record`."""
     try:
         form = yield from schemas.of_record(topic, part, data, headers)
         if form is None or data is None:
@@ -68,7 +72,8 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
         schema["context"] = form.schema.context.strip(":")
     if form.schema.kind == "PROTOBUF":
         schema["message"] = form.codec.name
-    # A value can have several encodings, and Protobuf can have fields that the schema lacks.
+    # Include the original bytes unless the value round-trips: it can have several encodings, or unknown Protobuf
+    # fields.
     with suppress(ValueError):
         if (yield from schemas.convert(lambda: form.write(content), len(data))) == data:
             return Decoded(content, schema)
@@ -76,7 +81,7 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
 
 
 def parse_choice(text: str) -> dict[str, Any] | None:
-    """`latest`, an id, or a subject with an optional `@VERSION`, as an object; None for `none`."""
+    """Parse a schema selector (`latest`, an id, or `SUBJECT[@VERSION]`) into an object. Returns None for `none`."""
     if text in ("latest", "none"):
         return {} if text == "latest" else None
     if re.fullmatch("[0-9]{1,18}", text):
@@ -87,7 +92,7 @@ def parse_choice(text: str) -> dict[str, Any] | None:
 
 
 def choice_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
-    """The schema that a line names for a part. Raises ValueError."""
+    """Return a line's schema selector for the key or value, or None. Raises ValueError if it is invalid."""
     choice = row.get(f"{part}_schema")
     if choice is None or isinstance(choice, str) or type(choice) is int:
         return None if choice is None else parse_choice(str(choice))
@@ -101,7 +106,7 @@ def choice_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
 
 
 def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]) -> Work[Form]:
-    """By default, that of the latest version of the topic's subject. Raises ValueError."""
+    """Resolve a schema selector. The default is the latest version of the topic's subject. Raises ValueError."""
     subject = choice.get("subject", f"{topic}-{part}")
     if not subject:
         raise ValueError("the subject is empty")
@@ -117,9 +122,10 @@ def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]
 
 
 def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | None] = {}) -> Work[NewRecord]:
-    """The record of a line. Raises ValueError.
+    """Serialize a parsed line into a record. Raises ValueError.
 
-    `forms`: by part, in place of the schemas that the line names; they also apply if it has no field for one.
+    `forms` maps "key" or "value" to a schema that overrides the line's own. It also applies if the line has no schema
+    field for that part.
     """
     fields = {f"{part}_schema" for part in PARTS}
     if not isinstance(row, dict):
@@ -144,7 +150,7 @@ def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | No
 def _beside_header(
     schemas: Schemas, topic: str, part: str, record: NewRecord, form: Form
 ) -> Work[tuple[NewRecord, Form]]:
-    """A header that names this schema replaces the prefix. One that names another would mislead readers."""
+    """Handle a schema id header. If it matches `form`, omit the prefix; otherwise drop the misleading header."""
     with suppress(ValueError):
         named = yield from schemas.of_record(topic, part, b"", record.headers)
         if named is not None and (named.schema[:3], named.codec.name) == (form.schema[:3], form.codec.name):
@@ -154,7 +160,7 @@ def _beside_header(
 
 
 def _written(schemas: Schemas, form: Form, part: str, content: Any, original: str | None) -> Work[bytes]:
-    """The `original` bytes, unless the content or its schema is another one now."""
+    """Serialize `content`, or reuse the `original` bytes (base64) if neither the content nor the schema has changed."""
     text = write_exact(content)
     if original is not None and (data := from_base64(original)).startswith(form.prefix):
         with suppress(ValueError):

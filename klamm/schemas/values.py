@@ -1,4 +1,4 @@
-"""The interface between JSON and the bytes of a value, and the numbers that all kinds of schemas have."""
+"""The `Codec` interface between JSON values and serialized bytes, and number conversions for all schema types."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.
 
 
 class Codec(Protocol):
-    """For one schema, or one message of Protobuf. Its methods need a running `Budget`, and raise ValueError.
+    """Serializes values for one schema or Protobuf message. Methods must run within `Budget.run`, and raise ValueError.
 
-    Values are those of `exact_json`; docs/reference/values.md has their forms.
+    Values are JSON values as `exact_json` parses them. docs/reference/values.md describes the mapping.
     """
 
     @property
@@ -25,15 +25,18 @@ class Codec(Protocol):
         ...
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
-        """`is_readable`: with dates and times as texts, and with the defaults of Protobuf."""
+        """Deserialize a value. With `is_readable`, dates and times are strings, and Protobuf defaults are included."""
         ...
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
-        """Takes both forms of `read`. `is_standard`: a text for a decimal can be its bytes, as in Avro's JSON."""
+        """Serialize a value in either form that `read` returns.
+
+        With `is_standard`, a string for a decimal can also be its raw bytes, as in Avro's JSON encoding.
+        """
         ...
 
     def example(self) -> Any:
-        """A value with all fields, for a person to edit."""
+        """Return an example value with all fields, for a user to edit."""
         ...
 
 
@@ -48,7 +51,7 @@ class MismatchError(ValueError):
         return f"value{self.path}: {self.reason}"
 
     def at(self, step: str | int) -> MismatchError:
-        """The same error, seen from the object or list that has the part."""
+        """Return this error with `step`, a field name or list index, prepended to its path."""
         return MismatchError(self.reason, (f"[{step}]" if isinstance(step, int) else f".{step[:100]}") + self.path)
 
 
@@ -58,13 +61,16 @@ def expected(wanted: str, value: Any) -> MismatchError:
 
 
 def whole_number(value: Any) -> int | None:
-    """That of 1, 1.0 or 1e3; None for other values, and if it has far more than 64 bits."""
+    """Convert an integral number such as 1, 1.0 or 1e3 to an int.
+
+    Returns None for other values and far beyond 64 bits.
+    """
     number = decimal_of(value) if isinstance(value, int | float) else None
     return None if number is None or number.adjusted() > 25 or number != number.to_integral_value() else int(number)
 
 
 def real_number(value: Any, *, is_single: bool) -> float:
-    """The nearest double or float; NaN and Infinity are texts. Raises MismatchError, also if it is too large."""
+    """Convert a number, "NaN" or "Infinity" to the nearest double or float. Raises MismatchError, also on overflow."""
     if isinstance(value, str) and value in _NOT_FINITE:
         return _NOT_FINITE[value]
     try:
@@ -76,7 +82,9 @@ def real_number(value: Any, *, is_single: bool) -> float:
 
 
 def shown_real(number: float, *, is_single: bool) -> float | str:
-    """The reverse. A float has the fewest digits that identify it: 0.1, not 0.10000000149011612."""
+    """Convert a double or float for JSON. A float gets the fewest digits that identify it: 0.1, not
+    0.10000000149011612.
+    """
     if not math.isfinite(number):
         return "NaN" if math.isnan(number) else "Infinity" if number > 0 else "-Infinity"
     for digits in range(6, 10) if is_single else ():

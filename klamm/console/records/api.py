@@ -1,4 +1,4 @@
-"""The part of the API that reads records."""
+"""The routes that read records."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ _PROGRESS_MS: Final = 100.0
 
 
 def query_from(parameters: Parameters, limit: int) -> Query:
-    """`start`: newest, oldest, offset:N or time:T. Raises ConsoleError."""
+    """Build a query from request parameters. Raises ConsoleError if they are invalid.
+
+    The parameter `start` is `newest`, `oldest`, `offset:N` or `time:T`.
+    """
     start = parameters.text("start", "newest")
     name, _, text = start.partition(":")
     offset = time_ms = None
@@ -63,7 +66,7 @@ class Records:
         self._cluster, self._schemas = cluster, schemas
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """Records as one JSON document."""
+        """Return the matching records as one JSON document."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
         scan = Scan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
@@ -71,7 +74,7 @@ class Records:
         return {"records": rows, "complete": scan.is_complete}
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
-        """Send records as they are found, with the progress; with `follow` also those that are appended later."""
+        """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         cluster, clock = self._cluster.for_user(parameters.request), self._cluster.broker.clock
         sent_ms = 0.0
@@ -102,7 +105,7 @@ class Records:
             yield self._cluster.delay(_ROUND_MS)
 
     def one(self, parameters: Parameters) -> Work[Json]:
-        """A whole record, with the bytes of its parts in base64."""
+        """Return one untruncated record, including its raw key, value and headers in base64."""
         topic, index = parameters.text("topic"), parameters.number("partition")
         cluster = self._cluster.for_user(parameters.request)
         record, mark = yield from read_record(cluster, topic, index, parameters.number("offset"))
@@ -118,7 +121,7 @@ class Records:
         }
 
     def export(self, steps: Scope, parameters: Parameters) -> Response:
-        """All records of a view as a file."""
+        """Stream all matching records as a file download."""
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")
         content_type, head, formatted = export.writer(kind)

@@ -1,4 +1,4 @@
-"""Keys and values as text: JSON if a schema describes them, numbers of common serializers, or bytes in hexadecimal."""
+"""Deserializes keys and values for display: as JSON if they have a schema, or as strings, numbers or hex."""
 
 from __future__ import annotations
 
@@ -24,54 +24,57 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Form, Schemas
 
 Mark = dict[str, str]
-"""The field in the row of a record whose transaction is not known to be committed; empty for other records."""
+"""An extra row field, `transaction`, for a record that is aborted or not yet committed. Empty for other records."""
 
 CUT_CHARACTERS: Final = 4000
-"""Lists show as much of a value; all of it has an address of its own."""
+"""Record lists truncate keys and values to this length. `/api/record` returns them in full."""
 NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "double": ">d"}
-"""Those of Kafka's serializers."""
+"""The `struct` formats of Kafka's numeric serializers."""
 DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _OPENING: Final = re.compile(r"\s*+[{\[]")
 _BINARY: Final = (b"\0", b"\xff")
-"""The first byte of values with a schema, and of numbers."""
+"""First bytes that suggest binary data: the magic byte of a value with a schema, or the high byte of a number."""
 _LARGE_BYTES: Final = 50_000
-"""JSON of this size takes a few ms to parse. Larger texts are parsed on a thread."""
+"""JSON of this size takes a few ms to parse. Anything larger is parsed on a worker thread."""
 _UNKNOWN: Final = object()
 
 
 class Shown(NamedTuple):
-    """`kind`: null, text, json, one of `NUMBERS`, uuid, bytes, base64, one of `SCHEMA_KINDS`, or internal."""
+    """A deserialized key or value.
+
+    `kind` is null, text, json, uuid, bytes, base64, internal, a key of `NUMBERS` or a value of `SCHEMA_KINDS`.
+    """
 
     kind: str
     text: str
     form: Form | None = None
     problem: str | None = None
-    """Why the schema or the chosen decoder does not fit."""
+    """Why the schema or the selected decoder could not decode the data."""
 
 
 NULL: Final = Shown("null", "")
 
 
 class Decoders(NamedTuple):
-    """`names`: one of `DECODERS` for keys, and one for values."""
+    """The schemas and decoders of a request. `names` has the key's and the value's decoder, each one of `DECODERS`."""
 
     schemas: Schemas
     names: tuple[str, str] = ("auto", "auto")
 
 
 class _PendingError(Exception):
-    """This work must be done first."""
+    """Raised if decoding has to wait. `ShownRecord.evaluate` runs `work`, and then retries."""
 
     def __init__(self, work: Work[None]) -> None:
         self.work = work
 
 
 class ShownRecord:
-    """Its key (part 0) and value (part 1) are decoded when they are needed: most filters look at the bytes alone.
+    """A record whose key (part 0) and value (part 1) are decoded lazily, because most filters only need the bytes.
 
-    Only functions that are passed to `evaluate` may call `shown` and `tree`.
+    Call `shown` and `tree` only from a function that is passed to `evaluate`.
     """
 
     __slots__ = ("_decoders", "_shown", "_trees", "partition", "record", "topic")
@@ -82,6 +85,7 @@ class ShownRecord:
         self._trees = [_UNKNOWN, _UNKNOWN]
 
     def evaluate(self, function: Callable[[ShownRecord], Any]) -> Work[Any]:
+        """Return `function(self)`, retrying whenever it had to wait for a schema or a worker thread."""
         while True:
             try:
                 return function(self)
@@ -90,7 +94,7 @@ class ShownRecord:
             yield from work
 
     def row(self, *, is_whole: bool = False) -> Work[dict[str, Any]]:
-        """For a list, with long texts cut unless `is_whole`."""
+        """Return the record as a JSON row. Long strings are truncated unless `is_whole` is set."""
         key, value = yield from self.evaluate(lambda _: (self.shown(0), self.shown(1)))
         limit, record = None if is_whole else CUT_CHARACTERS, self.record
         headers = [(name, NULL if data is None else _guessed(data)) for name, data in record.headers]
@@ -110,7 +114,7 @@ class ShownRecord:
         return self.record.value if part else self.record.key
 
     def is_literal(self, part: int) -> bool:
-        """Whether a search can go through the bytes, in place of their text."""
+        """Return whether the key or value can be searched as raw bytes, without decoding it."""
         _, _, key, value, headers, _ = self.record
         if self._decoders.names[part] != "auto" or self.topic.startswith("__"):
             return False
@@ -131,10 +135,10 @@ class ShownRecord:
         return shown
 
     def tree(self, part: int) -> Any:
-        """The JSON value of a part; its text if it is none."""
+        """Return the key or value parsed as JSON, or as a string if it is not JSON."""
         if self._trees[part] is _UNKNOWN:
             data = self.data(part) or b""
-            if len(data) <= _LARGE_BYTES and data[:1] in (b"{", b"[") and self.is_literal(part):  # most records
+            if len(data) <= _LARGE_BYTES and data[:1] in (b"{", b"[") and self.is_literal(part):  # the common case
                 self._trees[part] = _parsed(data.decode("utf-8", "replace"))
             elif len((shown := self.shown(part)).text) > _LARGE_BYTES:
                 raise _PendingError(self._parse(part, shown.text))
@@ -206,7 +210,7 @@ def _guessed(data: bytes) -> Shown:
 
 
 def _decoded(data: bytes, decoder: str) -> Shown:
-    """Raises ValueError."""
+    """Decode `data` with the named decoder. Raises ValueError if the data does not fit."""
     if decoder == "hex":
         return Shown("bytes", data.hex(" "))
     if decoder == "base64":
@@ -241,5 +245,5 @@ def _part(shown: Shown, data: bytes | None, limit: int | None) -> dict[str, Any]
 
 
 def marked(fetched: Fetched) -> Iterator[tuple[Batch, Mark]]:
-    """The batches, each with the mark for the rows of its records."""
+    """Iterate over the fetched batches, each with the `Mark` to add to its records' rows."""
     return ((batch, {"transaction": state} if state else {}) for batch, state in fetched.batches())

@@ -1,4 +1,4 @@
-"""Records as files: JSON Lines, or CSV that a spreadsheet shows as text."""
+"""Exports records as JSON Lines, or as CSV that is safe to open in a spreadsheet."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ COLUMNS: Final = (
 
 
 def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
-    """The content type, the head of the file, and a function that formats rows. Raises ConsoleError."""
+    """Return a format's content type, file header and row formatter. Raises ConsoleError for an unknown format."""
     if kind == "csv":
         return "text/csv; charset=utf-8", "\ufeff" + ",".join(COLUMNS) + "\r\n", _csv
     if kind == "jsonl":
@@ -41,9 +41,9 @@ def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
 
 
 def csv_cell(text: str) -> str:
-    """A quoted text. One that a spreadsheet would execute as a formula begins with an apostrophe.
+    """Quote a CSV cell, and prefix it with an apostrophe if a spreadsheet would run it as a formula.
 
-    So does one that looks like the result of that, which can therefore be undone.
+    A cell that already looks escaped, such as `'=1`, gets another apostrophe, so the escaping is reversible.
     """
     if _FORMULA.match(text) and not _NUMBER.fullmatch(text):
         text = f"'{text}"
@@ -62,7 +62,7 @@ def _csv(rows: Iterable[Json]) -> str:
 
 
 def _time(time_ms: int) -> str:
-    """ISO 8601, or the number if there is no such date."""
+    """Format a timestamp as ISO 8601, or as a plain number if it is out of range."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")
     except (ValueError, OverflowError, OSError):
@@ -74,7 +74,7 @@ def _json_lines(rows: Iterable[Json]) -> str:
 
 
 def _line(row: Json) -> str:
-    """Keys and values are JSON, not texts with JSON."""
+    """Format a row as one JSON line. JSON keys and values are embedded as JSON, not as strings."""
     fields = {name: _value(value) if name in PARTS else _dumped(value) for name, value in row.items()}
     fields |= {f"{name}_kind": _dumped(row[name]["kind"]) for name in PARTS}
     return "{" + ", ".join(f'"{name}": {text}' for name, text in fields.items()) + "}"
@@ -85,7 +85,7 @@ def _value(part: Json) -> str:
     if kind == "null":
         return "null"
     if kind == "json" or kind in SCHEMA_KINDS.values() or (kind in (*NUMBERS, "internal") and is_json(text)):
-        # As it is, so that numbers of any size stay exact. Line ends can only be between its tokens.
+        # Copy the JSON verbatim, so that numbers stay exact. Line breaks can only occur between tokens.
         return text.replace("\r", " ").replace("\n", " ")
     return _dumped(json.loads(text, parse_constant=str) if kind == "internal" else text)
 

@@ -1,4 +1,4 @@
-"""Records that are entered in the console: the schemas to start from, their bytes, and their append."""
+"""Produces records that are entered in the console: suggests schemas, serializes the input, and sends it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Json = dict[str, Any]
 _COPIES_MAX: Final = 100_000
 _SENT_RECORDS: Final = 2000
 _SENT_BYTES: Final = 4 * 1024 * 1024
-"""Copies are sent when there are so many."""
+"""Copies are sent in chunks of at most this many records or bytes."""
 _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50
@@ -46,7 +46,7 @@ class Producing:
         self._next = 0
 
     def produce(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
-        """Append a record, or several copies of it. `{{n}}` in them stands for the number of the copy."""
+        """Produce a record, or several copies of it. In copies, `{{n}}` is replaced by the copy's number."""
         chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
         topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
@@ -55,11 +55,11 @@ class Producing:
         timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
-            copy = number if copies > 1 else None  # a record that is sent again can have this text itself
+            copy = number if copies > 1 else None  # a single record may be a resent one that contains a literal {{n}}
             key = yield from entered.data(parameters.get("key"), "key", headers, copy)
             value = yield from entered.data(parameters.get("value"), "value", headers, copy)
             index = chosen[0] if chosen else None
-            if index is None and key is None:  # copies go to all partitions in turn
+            if index is None and key is None:  # round-robin over the partitions
                 self._next += 1
                 index = self._next % len(topic.partitions)
             records.append(NewRecord(index, key, value, headers))
@@ -75,7 +75,7 @@ class Producing:
         return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
 
     def encode(self, parameters: Parameters) -> Work[Json]:
-        """The bytes that `produce` would append, in base64."""
+        """Return the key, value and headers that `produce` would send, in base64."""
         entered = _Entered(self._schemas.fresh(), parameters, 1)
         headers = yield from entered.headers()
         parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
@@ -84,7 +84,7 @@ class Producing:
         return parts
 
     def schemas(self, parameters: Parameters) -> Work[Json]:
-        """The latest schemas for the keys and values of a topic, each with an example."""
+        """List the latest key and value schemas of a topic, each with an example value."""
         topic, schemas = parameters.text("name"), self._schemas.fresh()
         offers: Json = {part: [] for part in PARTS}
         if not schemas.has_registry:
@@ -101,7 +101,7 @@ class Producing:
                 schema, version = yield from schemas.of_subject(subject)
                 about = {"id": schema.id, "subject": subject, "version": version, "kind": SCHEMA_KINDS[schema.kind]}
                 for _, codec in sorted(schema.codecs.items())[:_OFFERS_MAX]:
-                    if endings[subject] in (*PARTS, codec.name):  # TopicRecordNameStrategy adds the name
+                    if endings[subject] in (*PARTS, codec.name):  # TopicRecordNameStrategy appends the record name
                         message = codec.name if schema.kind == "PROTOBUF" else None
                         offer = {**about, "message": message, "example": (yield from _example(schemas, codec))}
                         offers["key" if endings[subject] == "key" else "value"].append(offer)
@@ -111,12 +111,12 @@ class Producing:
 def _example(schemas: Schemas, codec: Codec) -> Work[str]:
     try:
         return (yield from schemas.convert(lambda: write_exact(codec.example(), " "), 0))
-    except ValueError:  # it would be huge, or have no end
+    except ValueError:  # the example would be huge or infinitely recursive
         return "{}"
 
 
 class _Entered:
-    """Encodes the parts of a record, or of its copies. Raises ConsoleError."""
+    """Serializes the key, value and headers that a user has entered. Methods raise ConsoleError for invalid input."""
 
     def __init__(self, schemas: Schemas, parameters: Parameters, copies: int) -> None:
         self._schemas, self._parameters = schemas, parameters
@@ -136,7 +136,7 @@ class _Entered:
         return tuple(headers)
 
     def data(self, given: Any, name: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
-        """The bytes of `{"format": ..., "text": ...}`, a text, or null."""
+        """Serialize one key, value or header value: a string, null, or `{"format": ..., "text": ...}`."""
         if given is None:
             return None
         if isinstance(given, str):

@@ -37,7 +37,7 @@ Test = Callable[[ShownRecord], bool]
 
 
 def parse_filter(text: str) -> Test | None:
-    """None if the filter is empty. Raises ConsoleError."""
+    """Compile a filter into a predicate. Returns None for an empty filter; raises ConsoleError for an invalid one."""
     alternatives: list[list[Test]] = [[]]
     position = 0
     while text[position:].strip():
@@ -72,7 +72,7 @@ def _negated(test: Test) -> Test:
 
 
 def _part_contains(part: int, wanted: str) -> Test:
-    """Ignores upper and lower case. Most records are compared as bytes, without decoding them."""
+    """Return a case-insensitive substring test for the key or value. Most records are searched without decoding."""
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
     is_ascii = wanted.isascii()
 
@@ -107,7 +107,7 @@ def _anywhere(wanted: str) -> Test:
 
     def test(candidate: ShownRecord) -> bool:
         _, _, key, value, headers, _ = candidate.record
-        if is_ascii and not headers and candidate.is_literal(1) and candidate.is_literal(0):  # most records
+        if is_ascii and not headers and candidate.is_literal(1) and candidate.is_literal(0):  # the common case
             return raw in (value or b"").lower() or raw in (key or b"").lower()
         return in_value(candidate) or in_key(candidate) or in_header(candidate)
 
@@ -144,7 +144,7 @@ def _header(candidate: ShownRecord, name: str) -> Any:
 
 
 def _at(value: Any, route: list[str | int]) -> Any:
-    """The value in a JSON value; `_MISSING` if there is none."""
+    """Return the value at the path `route` in a JSON value, or `_MISSING`."""
     for step in route:
         if isinstance(value, dict) and str(step) in value:
             value = value[str(step)]
@@ -156,7 +156,11 @@ def _at(value: Any, route: list[str | int]) -> Any:
 
 
 def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> Test:
-    """Numbers are compared exactly, and times as times. A date or a time of Avro is also the number that it stores."""
+    """Return a test that compares the field selected by `find` with `wanted`.
+
+    Numbers are compared exactly, and times chronologically. An Avro date or time can also be compared as its underlying
+    number.
+    """
     number, moment, folded = _number(wanted), _moment(wanted), wanted.casefold()
 
     def sides(value: Any) -> tuple[Any, Any]:
@@ -195,7 +199,7 @@ def _number(value: Any) -> int | Decimal | None:
 
 
 def _moment(text: str) -> datetime | None:
-    """A day begins at midnight, and a time without a zone is in UTC."""
+    """Parse an ISO 8601 date or time, or return None. The defaults are midnight and UTC."""
     try:
         moment = datetime.fromisoformat(text) if _DAY.match(text) else None
     except ValueError:

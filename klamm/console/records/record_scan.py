@@ -1,7 +1,7 @@
-"""Finds records of a topic in the order of time, with a filter, from either end or from an offset or time.
+"""Scans a topic for matching records in timestamp order, from either end or from an offset or time.
 
-Partitions are read in spans of offsets, always the one whose next record may come first. So the first page of a large
-topic reads little, and a filter reads each batch once.
+Partitions are read in offset ranges (spans), always from the partition whose next record could come first. So the first
+page of a large topic reads little data, and a filter reads each batch only once.
 """
 
 from __future__ import annotations
@@ -28,15 +28,17 @@ Json = dict[str, Any]
 
 _FETCH_BYTES: Final = 512 * 1024
 _SPAN, _SPAN_MAX = 50, 5000
-"""The number of offsets that are read of a partition before it is the turn of others: at first, and at most."""
+"""The initial and the maximum number of offsets to read from one partition before switching to another."""
 _ROWS_PER_STEP: Final = 200
 _ALL: Final = 1 << 62
 _FEW_PARTITIONS: Final = 20
-"""With more, the time of the next record of each is looked up, as most need not be read."""
+"""With more partitions, each one's next timestamp is looked up first, so that most need not be read."""
 
 
 class Query(NamedTuple):
-    """`newest`: backwards from the end. `offset` or `time_ms`: forwards from there; neither: from the beginning."""
+    """What to scan. `newest` scans backwards from the end; other scans start at `offset`, `time_ms` or the
+    beginning.
+    """
 
     topic: str
     partitions: Sequence[int] | None = None
@@ -46,24 +48,25 @@ class Query(NamedTuple):
     test: Test | None = None
     limit: int = 100
     is_whole: bool = False
-    """Whether long values are not cut."""
+    """Whether to return long values untruncated."""
 
 
 class _Lane:
-    """What is left to read of one partition: `low` up to, but not including, `high`."""
+    """The unread offset range of one partition: from `low` (inclusive) to `high` (exclusive)."""
 
     __slots__ = ("bound", "high", "index", "low", "span")
 
     def __init__(self, index: int, low: int, high: int) -> None:
         self.index, self.low, self.high, self.span = index, low, high, _SPAN
         self.bound: float = float("-inf")
-        """No record to come is before it: a timestamp, negative if the newest come first."""
+        """A lower bound for the sort keys of the unread records: a timestamp, negated if the newest come first."""
 
 
 class Scan:
-    """One query. `found` is called with rows in their order, `progress` with the offsets read and their total.
+    """Executes one query.
 
-    If `progress` returns a reply, the scan waits for it.
+    `found` is called with result rows, in order. `progress` is called with the number of offsets read and the total; if
+    it returns a reply, the scan waits for that reply.
     """
 
     def __init__(
@@ -85,7 +88,7 @@ class Scan:
 
     @property
     def is_complete(self) -> bool:
-        """Whether no more records match."""
+        """Whether the scan found all matching records, instead of stopping at the limit."""
         return self._left > 0
 
     def run(self) -> Work[None]:
@@ -116,7 +119,7 @@ class Scan:
         lanes = []
         for key in partitions:
             if key not in starts or key not in ends:
-                continue  # it has no leader
+                continue  # the partition has no leader
             low, high = starts[key].offset, ends[key].offset
             self.ends[key[1]] = high
             if query.time_ms is not None:
@@ -139,7 +142,7 @@ class Scan:
                 lane.bound = self._sign * known.timestamp
 
     def _read(self, lane: _Lane) -> Work[None]:
-        """Read the next span of a partition. It is extended to whole batches, so that each is decoded once."""
+        """Read a partition's next span. Spans are extended to batch boundaries, so that each batch is decoded once."""
         newest, limit = self._query.newest, self._query.limit
         before = lane.high - lane.low
         offset = max(lane.low, lane.high - lane.span) if newest else lane.low
@@ -164,7 +167,7 @@ class Scan:
             offset = following
         if newest:
             lane.high = first
-        else:  # after enough matches no more are needed of this partition
+        else:  # with `limit` matches, the rest of this partition is not needed
             lane.low = lane.high if len(matches) >= limit or offset < end else min(offset, lane.high)
         self._done += before - (lane.high - lane.low)
         if bound is not None:
@@ -176,7 +179,10 @@ class Scan:
             lane.span = min(lane.span * 2, _SPAN_MAX)
 
     def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
-        """Add the matching records of a batch. Returns the timestamp behind which the others of the partition are."""
+        """Add a batch's matching records to `matches`.
+
+        Returns the timestamp that bounds the partition's unread records.
+        """
         test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
         most = _ALL if self._query.newest else self._query.limit
         first = last = None
@@ -196,7 +202,7 @@ class Scan:
         return first if self._query.newest else last
 
     def _add(self, index: int, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
-        """Make rows of records, and keep them until no other can precede them."""
+        """Convert matches to rows, and buffer them until no unread record can come before them."""
         pace = RecordPace()
         for record, mark in matches:
             if pace.is_over(record):
@@ -209,7 +215,7 @@ class Scan:
             self._pending = heapq.nsmallest(self._left, self._pending)
 
     def _emit(self, bound: float) -> Work[None]:
-        """Pass on the records that no other can precede."""
+        """Emit the buffered rows up to `bound`, which no unread record can precede."""
         while True:
             rows: list[Json] = []
             while self._pending and self._left > 0 and self._pending[0][0] <= bound and len(rows) < _ROWS_PER_STEP:
@@ -223,7 +229,7 @@ class Scan:
 
 
 def read_record(cluster: Cluster, name: str, index: int, offset: int) -> Work[tuple[Record, Mark]]:
-    """One record. Raises ConsoleError."""
+    """Read the record at an offset. Raises ConsoleError if there is none."""
     cluster.topic(name, index)
     fetched = yield from cluster.run(fetch_marked((name, index), offset, 1))
     for batch, mark in marked(fetched):

@@ -1,4 +1,4 @@
-"""Follows the ends of partitions, while someone looks."""
+"""Follows new records at the end of partitions, like `tail -f`."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ Json = dict[str, Any]
 
 _PER_STEP: Final = 200
 _OFFSETS_MAX: Final = 20_000
-"""Of more new records in one round only the last are looked at."""
+"""If a round has more new records than this, only the latest are examined."""
 _FETCH_BYTES: Final = 512 * 1024
 
 
 class News(NamedTuple):
-    """`skipped`: the number of new records that are not in `rows`, by topic."""
+    """The new records of one round. `skipped` counts, by topic, the new records that are not in `rows`."""
 
     rows: list[Json]
     skipped: dict[str, int]
@@ -48,17 +48,17 @@ class Tail:
         internal: bool = False,
         decoders: tuple[str, str] = ("auto", "auto"),
     ) -> None:
-        """`topic` None: all. `observer` adds the clients of producers."""
+        """Follow `topic`, or all topics if it is None. With an `observer`, rows include the producer's client id."""
         self._cluster, self._decoders, self._observer = cluster, Decoders(schemas, decoders), observer
         self._topic, self._test, self._internal = topic, test, internal
         self._ends: dict[TopicPartition, int] | None = None
 
     def begin(self, ends: dict[TopicPartition, int] | None = None) -> Work[None]:
-        """Follow from these offsets on, by default from the present ends."""
+        """Set the start offsets, which default to the current end offsets."""
         self._ends = (yield from self._present_ends()) if ends is None else dict(ends)
 
     def news(self, limit: int) -> Work[News]:
-        """What has come since the last call: up to `limit` rows, oldest first."""
+        """Return up to `limit` records that have arrived since the last call, oldest first."""
         assert self._ends is not None
         before, self._decoders = self._ends, self._decoders._replace(schemas=self._decoders.schemas.fresh())
         present = yield from self._present_ends()
@@ -100,7 +100,7 @@ class Tail:
         return ends
 
     def _read(self, key: TopicPartition, start: int, end: int) -> Work[list[Json]]:
-        """The matching records of a partition in a range of offsets."""
+        """Return the rows of a partition's matching records in an offset range."""
         rows: list[Json] = []
         offset = start
         while offset < end:

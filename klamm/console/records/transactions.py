@@ -1,4 +1,4 @@
-"""The outcome of records that a page has shown as pending."""
+"""Looks up whether transactional records that a page shows as pending have since been committed or aborted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _FETCH_BYTES: Final = 64 * 1024
 
 
 def outcomes(cluster: Cluster, parameters: Parameters) -> Work[dict[str, Any]]:
-    """Of some offsets of a partition, those that consumers with read_committed get, and those that they skip."""
+    """Sort offsets of a partition into committed and aborted ones. Offsets that are still pending are omitted."""
     name, index = parameters.text("topic"), parameters.number("partition")
     cluster.topic(name, index)
     texts = parameters.text("offsets").split(",")
@@ -36,6 +36,6 @@ def outcomes(cluster: Cluster, parameters: Parameters) -> Work[dict[str, Any]]:
                 offset = left.popleft()
                 if offset >= batch.base_offset and not batch.is_control:
                     result[state or "committed"].append(offset)
-        if left and left[0] == first:  # it is not in the log
+        if left and left[0] == first:  # the offset is not in the log
             left.popleft()
     return result

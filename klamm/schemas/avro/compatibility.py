@@ -1,4 +1,4 @@
-"""Whether data written with one Avro schema can be read with another, and every reason why not."""
+"""Checks whether data written with one Avro schema can be read with another, and lists all incompatibilities."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PROMOTIONS: Final = {
 
 
 class Difference(NamedTuple):
-    """`kind` and `detail` are those of Avro for Java."""
+    """One incompatibility. `kind` and `detail` match those of Avro's Java library."""
 
     kind: str
     path: tuple[str, ...]
@@ -27,7 +27,7 @@ class Difference(NamedTuple):
 
 
 def differences(reader: AvroSchema, writer: AvroSchema) -> list[Difference]:
-    """Why `reader` cannot read the data of `writer`; empty if it can."""
+    """Return the reasons why `reader` cannot read data written with `writer`, if any."""
     return _Comparison().compare(reader, writer, ())
 
 
@@ -46,7 +46,7 @@ class _Comparison:
         if known is not None:
             return known
         self._work.take(8 + len(path) // 8 + len(reader.fields) + (len(reader.symbols) + len(writer.symbols)) // 8)
-        self._results[key] = []  # a type that contains itself: the outer comparison decides
+        self._results[key] = []  # a recursive type is assumed compatible; the outer comparison decides
         found = self._results[key] = self._calculate(reader, writer, path)[:CHANGES_MAX]
         return found
 
@@ -78,7 +78,7 @@ class _Comparison:
         return []
 
     def _candidates(self, union: AvroSchema, writer: AvroSchema) -> list[AvroSchema]:
-        """The branches that could read a type: a named one needs its name, or has it as an alias."""
+        """Return the union branches that might read `writer`. For a named type, the name or an alias must match."""
         if id(union) not in self._branches:
             index = self._branches[id(union)] = {}
             for branch in union.branches:
@@ -160,7 +160,10 @@ _DESCRIPTIONS: Final = {
 
 
 def message(difference: Difference, reader: str, writer: str) -> str:
-    """The text of the API. `reader` and `writer`: which of them is the `new` and which the `old` schema."""
+    """Format an incompatibility as the API's message.
+
+    `reader` and `writer` are the labels "new" and "old", in either order.
+    """
     kind, path, detail = difference
     description = _DESCRIPTIONS[kind].format(path="/" + "/".join(path), detail=detail, reader=reader, writer=writer)
     return f"{{errorType:'{kind}', description:'{description}', additionalInfo:'{detail}'}}"

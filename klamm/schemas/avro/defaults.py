@@ -1,4 +1,4 @@
-"""Default values of fields."""
+"""Validates the default values of Avro fields."""
 
 from __future__ import annotations
 
@@ -11,14 +11,20 @@ _RANGES: Final = {"int": 1 << 31, "long": 1 << 63}
 
 
 class Defaults:
-    """Checks the defaults of one schema. The same record can be tried for the same value on many ways."""
+    """Validates one schema's defaults.
+
+    Results for records are cached, as unions can lead to the same check many times.
+    """
 
     def __init__(self) -> None:
         self._work = Work()
         self._records: dict[tuple[int, int], bool] = {}
 
     def is_valid(self, schema: AvroSchema, value: Any) -> bool:
-        """For a union any branch counts, as in Avro 1.12. Raises InvalidSchemaError."""
+        """Return whether `value` is a valid default. As in Avro 1.12, any branch of a union may match.
+
+        Raises InvalidSchemaError if the check takes too many steps.
+        """
         self._work.take(2)
         kind = schema.type_name
         if kind == "union":

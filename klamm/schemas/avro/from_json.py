@@ -14,11 +14,11 @@ from klamm.schemas.values import MismatchError, expected, real_number, whole_num
 log = logging.getLogger(__name__)
 
 Decimals = Literal["number", "bytes", "either"]
-"""What a text for a decimal is."""
+"""How to interpret a string that is given for a decimal: as a number, as Avro's JSON bytes, or as whichever fits."""
 
 _BITS: Final = {"int": 31, "long": 63}
 BRANCH: Final = "branch"
-"""The field of the record that stands for a branch in the schemas for fastavro."""
+"""In the schemas for fastavro, each union branch is wrapped in a record with this single field."""
 
 
 def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
@@ -26,12 +26,15 @@ def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
 
 
 class FromJson:
-    """For one value. Raises MismatchError."""
+    """Converts one JSON value to a fastavro datum. Methods raise MismatchError if it does not match the schema."""
 
     def __init__(self, decimals: Decimals) -> None:
         self._decimals = decimals
         self._chosen: dict[tuple[int, int], tuple[str, Any] | MismatchError] = {}
-        """By the ids of a union and a value. Without it, the attempts could double with each level."""
+        """The chosen branches by (id(union), id(value)).
+
+        Without this cache, nested unions could take exponential time.
+        """
 
     def datum(self, schema: AvroSchema, value: Any) -> Any:
         if schema.type_name == "union":
@@ -40,7 +43,7 @@ class FromJson:
             return _scalar(schema, value, self._decimals, is_lenient=True)
         if not isinstance(value, list if schema.type_name == "array" else dict):
             raise expected(schema.full_name, value)
-        spend(1 + max(len(value), len(schema.fields)))  # all at once, so that too many are refused at once
+        spend(1 + max(len(value), len(schema.fields)))  # charge up front, so that oversized values fail early
         step: Any = 0
         parts: Any = [None] * len(value) if isinstance(value, list) else {}
         enter()
@@ -67,7 +70,8 @@ class FromJson:
 
     def _union(self, union: AvroSchema, value: Any) -> tuple[str, Any]:
         if not isinstance(value, dict | list):
-            decimals: Decimals = "bytes" if self._decimals == "bytes" else "number"  # Avro's JSON would name the branch
+            # In Avro's JSON, bytes would be wrapped.
+            decimals: Decimals = "bytes" if self._decimals == "bytes" else "number"
             for branch in fitting(union, value, decimals):
                 return branch_name(union, branch), {BRANCH: _scalar(branch, value, decimals, is_lenient=True)}
             raise self._why_not(union, value)
@@ -80,7 +84,7 @@ class FromJson:
 
     def _choose(self, union: AvroSchema, value: Any) -> tuple[str, Any] | MismatchError:
         attempts = [(branch, value) for branch in fitting(union, value)]
-        if self._decimals != "bytes" and (named := named_branch(union, value)):  # a default names no branch
+        if self._decimals != "bytes" and (named := named_branch(union, value)):  # defaults never name their branch
             attempts.insert(0, (named, value[named.full_name]))
         errors = []
         for branch, inner in attempts:
@@ -101,14 +105,17 @@ class FromJson:
 
 
 def named_branch(union: AvroSchema, value: Any) -> AvroSchema | None:
-    """That of a value such as `{"string": "x"}`."""
+    """Return the branch that a wrapped value such as `{"string": "x"}` names, or None."""
     if not isinstance(value, dict) or len(value) != 1:
         return None
     return next((branch for branch in union.branches if branch.full_name in value), None)
 
 
 def fitting(union: AvroSchema, value: Any, decimals: Decimals = "number") -> list[AvroSchema]:
-    """The branches that a value without a name may be of, the best first. Of a record only the field names count."""
+    """Return the branches that an unwrapped value could belong to, best first.
+
+    Records are matched by field names only.
+    """
     spend(1 + len(union.branches) // 2)
     if isinstance(value, list):
         return [branch for branch in union.branches if branch.type_name == "array"]
@@ -137,7 +144,9 @@ def _fits(schema: AvroSchema, value: Any, decimals: Decimals, is_lenient: bool) 
 
 
 def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: bool) -> Any:
-    """`is_lenient`: also the forms that another branch has the first right to, such as a date as text."""
+    """Convert a scalar. `is_lenient` also accepts forms that another branch would match better, such as a date as a
+    string.
+    """
     kind, meaning = schema.type_name, logical.logical_type(schema) if schema.props else ""
     if isinstance(value, str):
         spend(len(value) // CHARACTERS_PER_ITEM)

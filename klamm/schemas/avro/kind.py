@@ -1,4 +1,4 @@
-"""Avro as one of the kinds of schemas."""
+"""The `ParsedSchema` implementation for Avro."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _Types = Mapping[str, AvroSchema]
 
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> AvroText:
-    """Raises InvalidSchemaError."""
+    """Parse an Avro schema that may use types from `referenced`. Raises InvalidSchemaError."""
     known = [item.schema.types for item in referenced if isinstance(item.schema, AvroText)]
     names: dict[str, AvroSchema] = {}
     for types in reversed(known):
@@ -31,7 +31,7 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> AvroText
 
 
 class AvroText:
-    """A `ParsedSchema`. `types` are the named ones that it defines; `known` ones are only named in its text."""
+    """A parsed Avro schema. `types` are the named types that it defines; `known` are those from referenced schemas."""
 
     def __init__(self, schema: AvroSchema, types: _Types, known: Sequence[_Types]) -> None:
         self.schema, self.types, self._known = schema, types, known

@@ -1,6 +1,7 @@
-"""The logical types of Avro as texts.
+"""Converts Avro's logical types to and from strings.
 
-Those of fastavro are Python's, which round decimals and lack nanoseconds, and the years after 9999.
+fastavro's own conversions are not used, because Python's types round decimals and support neither nanoseconds nor years
+after 9999.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ DIGITS_MAX: Final = 1000
 _EPOCH: Final = datetime(1970, 1, 1)
 _DAY_S: Final = 86_400
 _UNITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
-"""The digits after the second."""
+"""The number of fractional digits of each time unit."""
 _TIMES: Final = {
     "int": {"date", "time-millis"},
     "long": {"time-micros", *(f"{kind}-{unit}" for kind in ("timestamp", "local-timestamp") for unit in _UNITS)},
@@ -29,7 +30,10 @@ _WITH_POINT: Final = re.compile(r"[-+]?[0-9]+\.[0-9]+([eE][-+]?[0-9]+)?")
 
 
 def logical_type(schema: AvroSchema) -> str:
-    """Empty if it has none with a form of its own. Avro ignores one that does not suit its type."""
+    """Return a schema's logical type, or "" if klamm has no conversion for it.
+
+    As in Avro, a logical type that does not suit the underlying type is ignored.
+    """
     name, kind = schema.props.get("logicalType"), schema.type_name
     if name == "decimal" and kind in ("bytes", "fixed"):
         scale = schema.props.get("scale", 0)
@@ -40,7 +44,10 @@ def logical_type(schema: AvroSchema) -> str:
 
 
 def shown_decimal(schema: AvroSchema, data: bytes) -> str | int:
-    """A text with a point, or a number if it has no point: such a text would be bytes in Avro's JSON."""
+    """Format a decimal as a string with a decimal point, or as an integer if it has no fractional digits.
+
+    A string of digits without a point is avoided, because Avro's JSON encoding would read it as bytes.
+    """
     whole, scale = int.from_bytes(data, "big", signed=True), int(schema.props.get("scale", 0))
     if whole.bit_length() > 4 * DIGITS_MAX:
         raise ValueError(f"a decimal has more than {DIGITS_MAX} digits")
@@ -51,7 +58,10 @@ def shown_decimal(schema: AvroSchema, data: bytes) -> str | int:
 
 
 def is_decimal_bytes(schema: AvroSchema, text: str) -> bool:
-    """Whether a text is a decimal in Avro's JSON, one character for each byte. `12.34` could be both, and is not."""
+    """Return whether a string is a decimal in Avro's JSON encoding (one character per byte).
+
+    `12.34` counts as a number.
+    """
     if len(text) > DIGITS_MAX or _WITH_POINT.fullmatch(text) or any(char > "\xff" for char in text):
         return False
     if schema.type_name == "fixed" and len(text) != schema.size:
@@ -61,7 +71,7 @@ def is_decimal_bytes(schema: AvroSchema, text: str) -> bool:
 
 
 def decimal_bytes(schema: AvroSchema, value: Any) -> bytes:
-    """From a number or its text. Raises MismatchError: nothing is rounded."""
+    """Encode a number or numeric string as a decimal. Raises MismatchError instead of rounding."""
     number, scale = decimal_of(value), schema.props.get("scale", 0)
     if number is not None and max(abs(number.adjusted()), len(number.as_tuple().digits)) <= DIGITS_MAX:
         numerator, denominator = number.as_integer_ratio()
@@ -86,7 +96,7 @@ def uuid_bytes(text: str) -> bytes:
 
 
 def shown_time(name: str, number: int) -> str | int:
-    """ISO 8601, or the number if that has no text for it."""
+    """Format a date or time as ISO 8601, or return the number if it is out of range."""
     kind, _, unit = name.rpartition("-")
     digits = _UNITS.get(unit, 0)
     seconds, fraction = divmod(number, 10**digits) if kind else (number * _DAY_S, 0)
@@ -102,7 +112,10 @@ def shown_time(name: str, number: int) -> str | int:
 
 
 def time_number(name: str, text: str) -> int:
-    """The reverse. A timestamp without a zone is in UTC. Raises MismatchError: nothing is rounded."""
+    """Parse an ISO 8601 date or time (UTC by default) into its stored number.
+
+    Raises MismatchError instead of rounding.
+    """
     kind, _, unit = name.rpartition("-")
     digits, found = _UNITS.get(unit, 0), _FRACTION.search(text)
     fraction, rest = found[1].rstrip("0") if found else "", _FRACTION.sub("", text, 1)

@@ -1,4 +1,4 @@
-"""What Confluent's registry changes in defaults and properties when it normalizes a schema."""
+"""Normalizes Avro defaults and properties the way Confluent's registry does."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _LOGICAL_TYPES: Final = {
 }
 _FIXED_SIZES: Final = {"uuid": 16, "duration": 12}
 _DOUBLE_END: Final = 1 << 1023
-"""`float` refuses larger integers."""
+"""Larger integers can overflow `float`."""
 _FLOAT_MAX: Final = 3.4028234e38
 
 
 def first_properties(schema: AvroSchema) -> list[str]:
-    """The properties of a valid logical type, which come before all others."""
+    """Return the property names of a valid logical type. Normalization writes them before all other properties."""
     name = schema.props.get("logicalType")
     if name == "decimal" and schema.type_name in ("bytes", "fixed"):
         precision, scale = schema.props.get("precision"), schema.props.get("scale", 0)
@@ -38,7 +38,11 @@ def first_properties(schema: AvroSchema) -> list[str]:
 
 
 def keeps_default(schema: AvroSchema, value: Any) -> bool:
-    """Avro for Java reads the default of a union as its first branch, and loses a text or a number of another one."""
+    """Return whether normalization keeps a default.
+
+    Avro for Java reads a union's default as the first branch, and drops a string or number that belongs to another
+    branch.
+    """
     kind = _first(schema).type_name
     if isinstance(value, str):
         return kind in ("string", "enum", "bytes", "fixed")
@@ -48,9 +52,10 @@ def keeps_default(schema: AvroSchema, value: Any) -> bool:
 
 
 def normal_default(schema: AvroSchema, value: Any, former: Defaults | None = None) -> Any:
-    """The same value with numbers in the form of the type: 1 becomes 1.0 for a double.
+    """Convert the numbers in a default to the field's type: for a double, 1 becomes 1.0.
 
-    With `former`, for `ParsedSchema.former_text`, a union has the branch that fits, and a float keeps its digits.
+    `former` selects the behavior for `ParsedSchema.former_text`: a union uses the matching branch, and floats keep
+    their digits.
     """
     if former is None:
         schema = _first(schema)
@@ -74,7 +79,11 @@ def _first(schema: AvroSchema) -> AvroSchema:
 
 
 def _as_float(number: float) -> float:
-    """The shortest number that is the same float of 32 bits."""
+    """Return the shortest decimal number that rounds to the same 32-bit float.
+
+    Do not replace this with `values.shown_real`: the results differ for subnormal and out-of-range numbers, and the
+    stored text determines a schema's id.
+    """
     if abs(number) > _FLOAT_MAX:
         return float(number)
     data = struct.pack("f", number)

@@ -19,13 +19,14 @@ _FIELD_PROPERTIES: Final = frozenset({"default", "doc", "name", "order", "type",
 _ORDERS: Final = ("ascending", "descending", "ignore")
 _DEPTH_MAX: Final = 200
 _PRIMITIVE_SCHEMAS: Final = {name: AvroSchema(name) for name in PRIMITIVES}
-"""Most types in schemas are these."""
+"""Shared instances, since most types in a schema are primitives."""
 
 
 def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new: bool = False) -> AvroSchema:
-    """Parse a schema, which can use the types in `names`, and adds its own to them. Raises AvroError.
+    """Parse a schema that may use the types in `names`, and add its own types to `names`. Raises AvroError.
 
-    `is_new`: defaults are checked, and names and namespaces must be ASCII letters, digits and underscores.
+    With `is_new`, defaults are validated, and names and namespaces must consist of ASCII letters, digits and
+    underscores.
     """
     try:
         tree = read_json(text, allows_comments=True)
@@ -51,7 +52,7 @@ def _check_new(types: Iterable[AvroSchema]) -> None:
                 )
         for field in named.fields:
             if field.schema.type_name in ("float", "double") and field.default in ("NaN", "Infinity", "-Infinity"):
-                continue  # Java parses these texts, and prints them again
+                continue  # Java accepts these strings as defaults
             if field.has_default and not defaults.is_valid(field.schema, field.default):
                 value, kind = write_json(field.default), avro_text(field.schema)
                 raise AvroError(f"Invalid default for field {field.name}: {value} not a {kind}")
@@ -63,7 +64,7 @@ class _Parser:
         self._depth = 0
 
     def parse(self, tree: Any, space: str | None) -> AvroSchema:
-        """`space`: the namespace of the enclosing type."""
+        """Parse one type. `space` is the namespace of the enclosing type."""
         if isinstance(tree, str):
             return _PRIMITIVE_SCHEMAS.get(tree) or self._reference(tree, space)
         self._depth += 1

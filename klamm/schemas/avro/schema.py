@@ -59,7 +59,7 @@ class AvroSchema:
         self.space: str | None = None
         self.doc: str | None = None
         self.aliases: list[str] = []
-        """Full names."""
+        """The aliases, as full names."""
         self.fields: list[Field] = []
         self.fields_by_name: dict[str, Field] = {}
         self.symbols: list[str] = []
@@ -73,7 +73,7 @@ class AvroSchema:
 
     @property
     def full_name(self) -> str:
-        """For types without a name, that of the type."""
+        """The namespace-qualified name; for an unnamed type, its `type_name`."""
         if self.type_name not in NAMED:
             return self.type_name
         return f"{self.space}.{self.name}" if self.space else self.name

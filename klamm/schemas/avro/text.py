@@ -1,4 +1,4 @@
-"""The text of an Avro schema: Java's `Schema.toString()`, which Confluent's registry stores."""
+"""Prints an Avro schema exactly like Java's `Schema.toString()`, whose output Confluent's registry stores."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
 from klamm.schemas.json_text import json_string, write_json
 
 Form: TypeAlias = Literal["plain", "sorted", "normal", "former normal"]
-"""`sorted` has the extra properties in order. For `former normal` see `ParsedSchema.former_text`."""
+"""The output form. `sorted` sorts the custom properties. For `former normal`, see `ParsedSchema.former_text`."""
 
 
 def avro_text(schema: AvroSchema, known: Iterable[str] = (), form: Form = "plain") -> str:
-    """The types with the full names `known` are only named."""
+    """Print a schema. Types whose full names are in `known` are referenced by name instead of being defined."""
     return _Writer(known, form).text(schema, None)
 
 

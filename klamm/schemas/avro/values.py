@@ -1,7 +1,8 @@
-"""Values of Avro, through fastavro.
+"""Serializes and deserializes Avro values with fastavro.
 
-fastavro gets a schema with the same bytes, in which each part has the logical type `klamm`. So it calls back for each
-item: that makes the JSON, applies the budget, and lets other threads run. Its own recursion has no limit.
+fastavro gets a rewritten schema with the same binary encoding, in which every type has the logical type `klamm`. This
+makes it call back for each item. The callback builds the JSON value, charges the budget, and lets other threads run. It
+also limits the nesting depth, which fastavro does not.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, shown_real
 
 _ENTRY: Final = "klamm entry"
-"""The first field of each record, which takes no bytes."""
+"""A zero-byte field that is added at the start of each record, to track the nesting depth."""
 _EXAMPLES: Final[dict[str, Any]] = {"null": None, "boolean": False, "float": 0.0, "double": 0.0, "int": 0, "long": 0}
 _EXAMPLE_DAY: Final = "2026-01-01"
 _EXAMPLE_LEVELS: Final = 6
@@ -39,13 +40,13 @@ for _kind in (*PRIMITIVES, "fixed", "array", "map", "record"):
 
 
 class AvroCodec:
-    """A `Codec`."""
+    """The `Codec` for an Avro schema."""
 
     def __init__(self, schema: AvroSchema) -> None:
         self._schema, self.name = schema, schema.full_name if schema.type_name in NAMED else ""
         self._layouts = {form: fastavro.parse_schema(_Layout(form).of(schema)) for form in (False, True)}
         self._is_bare = schema.type_name == "bytes"
-        """Confluent's serializers write the schema `bytes` without a length."""
+        """Confluent's serializers write a top-level `bytes` value without a length prefix."""
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         if self._is_bare:
@@ -82,7 +83,7 @@ class _Layout:
 
     def of(self, schema: AvroSchema) -> Any:
         if schema.type_name == "union":
-            # Inside a record of its own, a branch can be chosen by name, and is known when it has been read.
+            # Wrap each branch in a record, so that it can be chosen by name when writing and identified when reading.
             return [self._branch(schema, branch) for branch in schema.branches]
         name, to_json = f"type_{id(schema)}", _to_json(schema, self._is_readable)
         if schema.of is not None:
@@ -142,7 +143,7 @@ def _shown_record(items_of_names: int, record: dict[str, Any]) -> dict[str, Any]
 
 
 def _shown_branch(union: AvroSchema, branch: AvroSchema, is_alone: bool, record: dict[str, Any]) -> Any:
-    """With the name of the branch, if the value alone could be of another one."""
+    """Return a union's value, wrapped as `{branch name: value}` if it would otherwise be ambiguous."""
     value = record[BRANCH]
     if named_branch(union, value) is None:
         if is_alone or value is None:
@@ -155,7 +156,7 @@ def _shown_branch(union: AvroSchema, branch: AvroSchema, is_alone: bool, record:
 
 
 def _example(schema: AvroSchema, outer: tuple[AvroSchema, ...]) -> Any:
-    """`outer`: the records around it. Optional parts are left out where these would repeat."""
+    """Build an example value. `outer` holds the enclosing records; optional parts that would recurse are omitted."""
     spend()
     kind, meaning = schema.type_name, logical.logical_type(schema)
     if kind == "union":

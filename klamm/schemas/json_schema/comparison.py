@@ -1,4 +1,4 @@
-"""Compares two JSON Schemas, the earlier with the later one, and lists every change that can break readers."""
+"""Compares an old JSON Schema with a new one, and lists every change that can break readers."""
 
 from __future__ import annotations
 
@@ -30,21 +30,24 @@ Path = tuple[str, ...]
 
 
 class Comparison:
-    """Each method returns the breaking changes from `old` to `new` at a path."""
+    """Compares two schemas. The methods return the breaking changes from `old` to `new` at `path`."""
 
     def __init__(self, *, is_lenient: bool) -> None:
         self._allowed = LENIENT if is_lenient else frozenset[str]()
         self._compatible: dict[tuple[int, int], tuple[Node, Node]] = {}
-        """Pairs without changes, those that are being compared included. The nodes keep their ids from being reused."""
+        """Pairs that are compatible or still being compared.
+
+        Holding the nodes prevents their `id()`s from being reused.
+        """
         self._breaking: dict[tuple[int, int], tuple[Node, Node, int, list[Change]]] = {}
-        """The changes of pairs, and the length of the path at which they were found."""
+        """Incompatible pairs, with the length of the path at which they were compared, and their changes."""
         self._work = Work()
         self._numbers: dict[Hashable, int] = {}
         self._number_of: dict[int, int] = {}
-        """By the id of a list or an object in the schemas."""
+        """Caches `_number` by the `id()` of a list or object."""
 
     def compare(self, old: Node, new: Node, path: Path = ()) -> list[Change]:
-        """Raises InvalidSchemaError if it takes too many steps."""
+        """Return the breaking changes from `old` to `new`. Raises InvalidSchemaError if that takes too many steps."""
         self._work.take(3)
         if old.kind in _LEAVES and new.kind in _LEAVES:
             return self._compare(old, new, path)
@@ -56,11 +59,11 @@ class Comparison:
             self._work.take(len(known) * (1 + len(path) // 8))
             return [Change(kind, (*path, *where[length:])) for kind, where in known]
         self._work.take(8 + len(path) // 8)
-        self._compatible[key] = old, new  # a type that contains itself: the outer comparison decides
+        self._compatible[key] = old, new  # a recursive type is assumed compatible; the outer comparison decides
         changes = self._compare(old, new, path)[:CHANGES_MAX]
         if changes:
             while self._compatible.popitem()[0] != key:
-                pass  # these were compatible only if this pair was
+                pass  # later entries relied on the assumption that this pair is compatible
             self._work.take(len(changes))
             self._breaking[key] = old, new, len(path), changes
         return changes
@@ -100,7 +103,7 @@ class Comparison:
     # --- combinations
 
     def _are_compatible_parts(self, old: Node, new: Node, path: Path) -> bool:
-        """Whether one part of a combination shows that the two are compatible."""
+        """Return whether a single subschema of an allOf, anyOf or oneOf proves that `old` and `new` are compatible."""
         if new.kind == "combined" and (len(new.parts) == 1 or (old.kind != "combined" and new.criterion != "allOf")):
             return any(not self.compare(old, part, path) for part in new.parts)
         if old.kind == "combined" and (len(old.parts) == 1 or (new.kind != "combined" and old.criterion == "allOf")):
@@ -108,7 +111,7 @@ class Comparison:
         return False
 
     def _combined(self, old: Node, new: Node, path: Path) -> list[Change]:
-        # One schema alone is any kind of combination.
+        # With only one subschema, allOf, anyOf and oneOf are equivalent.
         is_extended = len(old.parts) == 1 and (new.criterion != "allOf" or len(new.parts) == 1)
         is_narrowed = len(new.parts) == 1 and old.criterion == "allOf"
         if new.criterion not in (old.criterion, "anyOf") and not (is_extended or is_narrowed):
@@ -131,7 +134,9 @@ class Comparison:
         return list(found.values())
 
     def _have_partners(self, old: Sequence[Node], new: Sequence[Node], path: Path) -> bool:
-        """Whether each part of the shorter list has a compatible one of its own in the other."""
+        """Return whether each subschema in the shorter list can be paired with a different compatible one in the other
+        list.
+        """
         is_swapped = len(old) > len(new)
         few, many = (new, old) if is_swapped else (old, new)
 
@@ -147,7 +152,7 @@ class Comparison:
         return matches_all(guesses, len(many), fits)
 
     def _marks(self, part: Node) -> list[Hashable]:
-        """What a part may share with its other version, and with no other part."""
+        """Return features (content, title, properties) that help to guess which subschema corresponds to `part`."""
         properties = part.value("properties") or {}
         self._work.take(len(properties) // 4)
         values = [(name, part.value(name)) for name in ("const", "title") if part.value(name) is not None]
@@ -155,7 +160,7 @@ class Comparison:
         return [*marks, *properties]
 
     def _number(self, value: Any) -> int:
-        """The same number for equal values."""
+        """Intern a JSON value: equal values get the same number."""
         if not isinstance(value, dict | list):
             return self._numbers.setdefault(value, len(self._numbers))
         if id(value) not in self._number_of:
@@ -229,7 +234,7 @@ class Comparison:
         return changes
 
     def _rest_schema(self, node: Node, name: str) -> Node | None:
-        """The schema for a property that the object does not name; None if there is none."""
+        """Return the schema for an undeclared property, from `patternProperties` or `additionalProperties`, or None."""
         for pattern, schema in node.patterns.items():
             self._work.take(4 * (len(pattern) + len(name)))
             if matches(pattern, name):
@@ -237,7 +242,7 @@ class Comparison:
         return None if node.rest is None or node.rest.kind == "none" else node.rest
 
     def _rest(self, old: Node, new: Node, path: Path, name: str) -> list[Change]:
-        """Compare what additional properties or items may be."""
+        """Compare `additionalProperties` or `additionalItems`."""
         if new.rest is None:
             return []
         if new.rest.kind == "none":
@@ -311,7 +316,7 @@ def _class(node: Node) -> str:
 
 
 def _are_bytes(old: Node, new: Node) -> bool:
-    """Kafka Connect writes decimals as strings or numbers."""
+    """Return whether both are Kafka Connect bytes: Connect writes decimals as either strings or numbers."""
     return {_class(old), _class(new)} == {"string", "number"} and (
         old.value("connect.type") == new.value("connect.type") == "bytes"
     )
@@ -322,7 +327,7 @@ def _has_default(node: Node) -> bool:
 
 
 def _is_open(node: Node) -> bool:
-    """Whether properties without a schema can have any value."""
+    """Return whether undeclared properties can have any value (an open content model)."""
     return node.rest is None and not node.patterns
 
 

@@ -1,4 +1,4 @@
-"""A value for a JSON Schema, for a person to edit. It does not satisfy `pattern`, `not` or `if`."""
+"""Generates an example value for a JSON Schema, for a user to edit. `pattern`, `not` and `if` are ignored."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _FORMATS: Final = {
     "uuid": "00000000-0000-0000-0000-000000000000",
 }
 _LEVELS: Final = 4
-"""Deeper objects have only their required properties."""
+"""Objects that are nested more deeply get only their required properties."""
 
 
 def example(schema: Any, resolver: Any, level: int = 0) -> Any:
-    """`resolver`: that of the library `referencing`."""
+    """Build an example value. `resolver` is a `Resolver` from the `referencing` library."""
     spend()
     if not isinstance(schema, dict):
         return None

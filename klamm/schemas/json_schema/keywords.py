@@ -1,4 +1,4 @@
-"""Keywords that limit values, and the texts for all changes."""
+"""The JSON Schema keywords that constrain values, and the messages for all breaking changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ class Change(NamedTuple):
 
 
 class Limit(NamedTuple):
-    """`is_upper` None: a value that must not change."""
+    """A constraint keyword. `is_upper` is True for an upper bound, False for a lower bound, and None for other
+    keywords.
+    """
 
     keyword: str
     name: str
@@ -48,7 +50,7 @@ LIMITS: Final = {
 
 
 def limit_change(limit: Limit, old: Any, new: Any, path: tuple[str, ...]) -> Change | None:
-    """The change of a limit, if it excludes values that were valid."""
+    """Return the change of a constraint if it excludes previously valid values, and None otherwise."""
     keyword, name, is_upper = limit
     path = (*path, keyword)
     if new is None or new is False or old == new:
@@ -60,7 +62,7 @@ def limit_change(limit: Limit, old: Any, new: Any, path: tuple[str, ...]) -> Cha
             if old % new == 0:
                 return None
             return Change(f"{name}_{'EXPANDED' if new % old == 0 else 'CHANGED'}", path)
-        except OverflowError:  # an integer with more than 308 digits, and a fraction
+        except OverflowError:  # an integer with more than 308 digits, combined with a float
             return Change(f"{name}_CHANGED", path)
     if is_upper is None:
         return Change(f"{name}_CHANGED", path)
@@ -113,14 +115,17 @@ _TEXTS: Final = (
     ("REMOVED", _MISSING),
     ("CHANGED", "A type at path '{path}' is different between the {new} schema and the {old} schema"),
 )
-"""The end of a kind, and its text. The first match counts."""
+"""(suffix of the change's kind, message). The first match wins."""
 
 
 _SPECIAL: Final = {"DEPENDENCY_SCHEMA_ADDED": _MISSING, "SUM_TYPE_NARROWED": _FEWER}
 
 
 def message(change: Change, new: str, old: str) -> str:
-    """The text of the API, with its unbalanced quotes. `new` and `old` are the names of the two schemas."""
+    """Format a change as Confluent's message, including its unbalanced quotes.
+
+    `new` and `old` label the two schemas.
+    """
     text = _SPECIAL.get(change.kind) or next(text for end, text in _TEXTS if change.kind.endswith(end))
     description = text.format(path="#/" + "/".join(change.path), new=new, old=old)
     return f'{{errorType:"{change.kind}", description:"{description}\'}}'

@@ -1,4 +1,4 @@
-"""JSON Schema as one of the kinds of schemas."""
+"""The `ParsedSchema` implementation for JSON Schema."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSchema:
-    """Raises InvalidSchemaError."""
+    """Parse a JSON Schema, and validate it if `is_new` is set. Raises InvalidSchemaError."""
     try:
         tree = read_json(text, is_exact=True)
     except ValueError as error:
@@ -28,14 +28,17 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSche
 
 
 class JsonSchema:
-    """A `ParsedSchema`."""
+    """A parsed JSON Schema. Implements `ParsedSchema`."""
 
     def __init__(self, source: str, tree: Any, documents: Documents) -> None:
         self._source, self._tree, self.documents = source, tree, documents
 
     @cached_property
     def node(self) -> Node:
-        """Raises InvalidSchemaError: a schema that was imported has not been checked."""
+        """The root node for comparisons.
+
+        Can raise InvalidSchemaError, because imported schemas have not been validated.
+        """
         check(self._tree, self.documents)
         return load(self._tree, self.documents)
 

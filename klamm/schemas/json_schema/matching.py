@@ -1,4 +1,4 @@
-"""Pairs the items of two lists, and tests as few pairs as it can: each test is a comparison of two schemas."""
+"""Bipartite matching that tests as few pairs as possible, because each test is a schema comparison."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from itertools import chain
 
 
 def matches_all(guesses: Sequence[Sequence[int]], count: int, fits: Callable[[int, int], bool]) -> bool:
-    """Whether each left item gets one of `count` right ones for itself. `guesses[left]` are tried first."""
+    """Return whether each left item can be matched with a different one of the `count` right items.
+
+    `fits(left, right)` tests a pair. The right items in `guesses[left]` are tried first.
+    """
     free = OrderedDict.fromkeys(range(count))
     owners: dict[int, int] = {}
     for start in range(len(guesses)):
-        # A search by breadth for a chain of items that each give their partner to the one before them.
+        # Breadth-first search for an augmenting path.
         wanted_by: dict[int, tuple[int, int]] = {}
-        """Right item -> the left one that would take it, and the right one that this would give up."""
+        """Right item -> (the left item that would take it, the right item which that left item would give up)."""
         waiting, found = deque([(start, -1)]), None
         while waiting:
             left, own = waiting.popleft()

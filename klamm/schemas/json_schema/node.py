@@ -1,6 +1,6 @@
-"""The parts of a JSON Schema as the comparison sees them, and what its references refer to.
+"""Represents a JSON Schema as nodes for the comparison, and resolves its `$ref`s.
 
-A schema with several kinds of keywords, such as `type` and `oneOf`, is a combination of nodes that must all match.
+A schema with several kinds of keywords, such as both `type` and `oneOf`, becomes an implicit allOf of several nodes.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from urllib.parse import unquote, urljoin
 from klamm.schemas.parsed import InvalidSchemaError
 
 _ID_LENGTH_MAX: Final = 10_000
-"""The id is the base of each reference."""
+"""`$id` is truncated to this length, because it is joined with every reference."""
 CRITERIA: Final = ("allOf", "anyOf", "oneOf")
 _KEYWORDS: Final = {
     "array": frozenset({"items", "prefixItems", "additionalItems", "minItems", "maxItems", "uniqueItems", "contains"}),
@@ -34,13 +34,14 @@ _KEYWORDS: Final = {
     "string": frozenset({"minLength", "maxLength", "pattern", "format"}),
     "number": frozenset({"minimum", "maximum", "multipleOf", "exclusiveMinimum", "exclusiveMaximum"}),
 }
-"""Without `type`, the keywords show the kind."""
+"""The keywords that imply a type if `type` is missing."""
 
 
 class Node:
-    """`kind`: a JSON type, `enum`, `const`, `not`, `if`, `combined`, `any` (matches all) or `none` (matches nothing).
+    """One subschema.
 
-    The keywords of `integer` nodes are those of `number` nodes.
+    `kind` is a JSON type, `enum`, `const`, `not`, `if`, `combined`, `any` (matches everything) or `none` (matches
+    nothing). `integer` nodes have the same keywords as `number` nodes.
     """
 
     def __init__(
@@ -50,7 +51,7 @@ class Node:
         self._documents = documents
 
     def value(self, name: str) -> Any:
-        """A keyword's value; None if it is missing."""
+        """Return a keyword's value, or None if it is missing."""
         return self.tree.get(name) if isinstance(self.tree, dict) else None
 
     def child(self, tree: Any) -> Node:
@@ -66,13 +67,13 @@ class Node:
 
     @cached_property
     def required(self) -> dict[str, None]:
-        """Empty for the boolean of draft 3, which is about the property itself."""
+        """The required property names. Empty for draft 3's boolean `required`, which applies to the property itself."""
         names = self.value("required")
         return dict.fromkeys(names if isinstance(names, list) else ())
 
     @cached_property
     def rest(self) -> Node | None:
-        """The schema of all other properties or items; None if they can be anything."""
+        """The schema for additional properties or items; None if they are unconstrained."""
         name = "additionalProperties" if self.kind == "object" else "additionalItems"
         tree = self.value(name)
         if self.kind == "array" and self.value("prefixItems") is not None:
@@ -81,20 +82,20 @@ class Node:
 
     @cached_property
     def items(self) -> Node | None:
-        """The schema of all items, if it is the same for each."""
+        """The schema for all array items; None if there is none, or if the array is a tuple."""
         tree = self.value("items")
         is_tuple = isinstance(tree, list) or self.value("prefixItems") is not None
         return None if tree is None or is_tuple else self.child(tree)
 
     @cached_property
     def tuple(self) -> list[Node]:
-        """The schemas of the first items."""
+        """The schemas of a tuple's items, by position."""
         tree = self.value("prefixItems") or self.value("items")
         return [self.child(item) for item in tree] if isinstance(tree, list) else []
 
 
 def load(tree: Any, documents: Documents) -> Node:
-    """The node of a schema. References are followed."""
+    """Build the node for a schema, following `$ref`."""
     if tree is True or tree == {}:
         return Node("any", tree, documents)
     if tree is False:
@@ -130,7 +131,7 @@ def _typed(tree: dict[str, Any], documents: Documents) -> list[Node]:
 
 
 class Documents:
-    """`root` is the schema, `others` are the schemas that it refers to, by the names of the references."""
+    """Resolves `$ref`s for the schema `root`. `others` maps the names of its registry references to their documents."""
 
     def __init__(self, root: Any, others: Mapping[str, Documents]) -> None:
         self.root, self._others = root, others
@@ -139,7 +140,7 @@ class Documents:
         self._anchors: dict[int, dict[str, Any]] = {}
 
     def node(self, reference: str) -> Node:
-        """The node for a reference, the same one each time: schemas can contain themselves."""
+        """Return the node for a `$ref`. Nodes are cached, so that recursive schemas become cycles."""
         known = self._nodes.get(reference)
         if known is None:
             tree, documents = self.find(reference)
@@ -153,7 +154,7 @@ class Documents:
         return known
 
     def find(self, reference: str) -> tuple[Any, Documents]:
-        """The schema for a reference, and the document that has it. Raises InvalidSchemaError."""
+        """Resolve a `$ref` to its subschema and the document that contains it. Raises InvalidSchemaError."""
         address, _, fragment = reference.partition("#")
         document = self._document(address)
         if document is not None:
@@ -178,7 +179,7 @@ class Documents:
         return self._others.get(address) or self._by_url.get(_join(self.id, address))
 
     def _at(self, tree: Any, fragment: str, reference: str) -> Any:
-        """The part of a schema that a JSON pointer or an anchor names."""
+        """Resolve a JSON pointer or an anchor within `tree`."""
         if not fragment or fragment.startswith("/"):
             return _pointed(tree, fragment, reference)
         if id(tree) not in self._anchors:

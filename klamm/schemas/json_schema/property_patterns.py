@@ -1,7 +1,6 @@
-"""Which properties the expressions in `patternProperties` match.
+"""Matches property names against the regular expressions in `patternProperties`.
 
-A comparison of schemas must end soon whatever a client has registered, and the time of Python's `re` can double with
-each character of a name.
+A schema comparison must finish quickly whatever a client has registered, but Python's `re` can take exponential time.
 """
 
 from __future__ import annotations
@@ -17,19 +16,17 @@ from klamm.runtime.steps import do_at_once
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000
-"""The elements of an expression that is compiled and matched at once."""
+"""The maximum size of an automaton, which is compiled and run without yielding."""
 _STEPS_MAX: Final = 500_000
-"""`re` takes at most 10 ms for them, in which no other thread runs."""
+"""`re` takes at most 10 ms for this many steps, during which it holds the GIL."""
 
 
 def matches(pattern: str, name: str) -> bool:
-    """Whether the expression is found anywhere in the name. One that Python does not know, or that could take too long,
-    matches nothing.
-    """
+    """Return whether `pattern` occurs anywhere in `name`. Unsupported or potentially slow patterns match nothing."""
     try:
         return do_at_once(_compiled(pattern).matches(name))
     except PatternError:
-        pass  # a look-ahead, for example
+        pass  # unsupported by the automaton, such as a look-ahead; fall back to `re`
     repeats = sum(pattern.count(char) for char in "*+{") + 1
     if _REPEATED_GROUP.search(pattern) or comb(len(name) + repeats, repeats) > _STEPS_MAX:
         return False

@@ -1,4 +1,4 @@
-"""Checks a new schema for faults that would make it useless."""
+"""Validates a JSON Schema's keywords and references."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _KINDS: Final = {
     **dict.fromkeys(("readOnly", "writeOnly"), (bool, 7, "a boolean")),
     "deprecated": (bool, 2019, "a boolean"),
 }
-"""The type of a keyword's value, the first draft that has it, and its description."""
+"""Keyword -> (its value's type, the first draft that has it, the type's description)."""
 _DRAFTS: Final = {
     "draft-04": 4,
     "json-schema.org/schema": 4,
@@ -48,15 +48,15 @@ _DRAFTS: Final = {
 }
 _DEPTH_MAX: Final = 200
 _BROKEN_PATTERNS: Final = ("unterminated", "unbalanced", "nothing to repeat")
-"""Python's errors for expressions that are invalid everywhere; others may be valid in JavaScript or Java."""
+"""Errors from `re` that mean a pattern is invalid in any dialect. Other patterns may be valid in JavaScript or Java."""
 
 
 _Path: TypeAlias = "tuple[_Path | None, str]"
-"""The path of the parent, and the rest: a text for each path would repeat long names."""
+"""A path as a linked list: (parent path, last segment). Building a string for each path would repeat long names."""
 
 
 def check_new(tree: Any, documents: Documents) -> None:
-    """`check`, and what Confluent's registry refuses in addition. Raises InvalidSchemaError."""
+    """Run `check`, plus the checks that Confluent's registry applies to new schemas. Raises InvalidSchemaError."""
     level = [tree]
     for _ in range(_DEPTH_MAX):
         inner = (item for part in level for item in _items(part))
@@ -73,7 +73,7 @@ def check_new(tree: Any, documents: Documents) -> None:
         if not isinstance(schema, dict) or id(schema) in seen:
             continue
         seen.add(id(schema))
-        if draft > 7:  # all parts count, and not only those that are used
+        if draft > 7:  # these drafts validate all subschemas, including unused definitions
             _check_kinds(path, schema, draft)
             waiting += _inner(path, schema)
         elif isinstance(schema.get("$ref"), str):
@@ -119,7 +119,7 @@ def check(tree: Any, documents: Documents) -> None:
 
 
 def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
-    """The schemas in a schema, with their paths."""
+    """Yield the direct subschemas of a schema, with their paths."""
     for name, value in schema.items():
         here = (path, name)
         if name in _SCHEMAS or (name == "items" and not isinstance(value, list)):
@@ -172,7 +172,7 @@ def _check_pattern(path: _Path, pattern: Any) -> None:
     if not isinstance(pattern, str):
         raise _invalid(path, "must be a string")
     try:
-        import_module("re._parser").parse(pattern)  # to compile a class of all characters takes milliseconds
+        import_module("re._parser").parse(pattern)  # only parse: compiling a large character class takes milliseconds
     except re.error as error:
         if str(error).startswith(_BROKEN_PATTERNS) or "unterminated" in str(error):
             raise _invalid(path, f"is not a regular expression: {error}") from None

@@ -1,6 +1,7 @@
-"""Values of JSON Schema: plain JSON, which `jsonschema` checks before it is written.
+"""Serializes values for a JSON Schema. They are plain JSON, validated with `jsonschema` before they are written.
 
-References lead only to the schemas that the registry names. `format` is an annotation, as in the standard.
+A `$ref` can only point to schemas that are referenced in the registry. `format` is only an annotation, as in the
+standard.
 """
 
 from __future__ import annotations
@@ -29,21 +30,21 @@ from klamm.schemas.values import MismatchError
 _Errors = Iterator[ValidationError]
 
 _KEYWORD_LEVELS: Final = 220
-"""A level of a value takes about two: `properties` and `$ref`."""
+"""The nesting limit for keywords. Each level of a value takes about two: `properties` and `$ref`."""
 _KEYWORD_ITEMS: Final = 3
-"""A keyword takes as long as so many items of other values."""
+"""The budget cost of checking one keyword, in items."""
 _QUICK_MATCH_S, _MATCH_S, _SLOW_MATCH_ITEMS = 0.005, 1.0, 100_000
 _REPEATS: Final = re.compile(r"(\)?)\{(\d{1,9})")
 _REPEATS_MAX: Final = 20_000
-"""`regex` makes a copy of an expression for each repetition that it needs."""
+"""The limit for counted repetitions, because `regex` expands them into copies of the subexpression."""
 _MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
 _DIGITS_MAX: Final = 1000
 _MISPLACED: Final = (TypeError, AttributeError, UnknownType)
-"""What the libraries raise for a keyword that is wrong in this draft. Imported schemas can have such."""
+"""What the libraries raise for a keyword that is invalid in the schema's draft. Imported schemas can contain these."""
 
 
 class JsonSchemaCodec:
-    """A `Codec`. `referenced`: the texts of other schemas, by the names of the references."""
+    """The `Codec` for a JSON Schema. `referenced` maps reference names to the texts of the referenced schemas."""
 
     def __init__(self, text: str, referenced: Mapping[str, str]) -> None:
         tree = read_exact(text)
@@ -53,7 +54,8 @@ class JsonSchemaCodec:
         draft: Any = validators.validator_for({"$schema": dialect}, default=Draft7Validator)
         specification = specification_with(draft.ID_OF(draft.META_SCHEMA))
         others = {name: read_exact(other) for name, other in referenced.items()}
-        # The library checks it with `re`, which has no time limit.
+        # `jsonschema` checks unevaluatedProperties with `re`, which has no timeout, so skip it if a pattern may be
+        # slow.
         ignored = "unevaluatedProperties" if _may_backtrack([tree, *others.values()]) else ""
         resources = {name: specification.create_resource(_prepared(other, ignored)) for name, other in others.items()}
         registry: Registry[Any] = Registry(retrieve=partial(_retrieve, resources))  # type: ignore[call-arg]
@@ -61,7 +63,7 @@ class JsonSchemaCodec:
         try:
             self._registry = registry.with_resources([*resources.items(), (self._root.id() or "", self._root)])
             with suppress(*_MISPLACED):
-                self._registry = self._registry.crawl()  # once, and not for each value
+                self._registry = self._registry.crawl()  # once, instead of for each value
             self._validator = _counting(draft)(self._root.contents, registry=self._registry)
         except _MISPLACED:
             raise ValueError("it must be an object or a boolean, and its id a text") from None
@@ -77,7 +79,7 @@ class JsonSchemaCodec:
             raise ValueError(f"the schema refers to {missing.ref}, which is not among its references") from None
         if error is None:
             return json_bytes(write_exact(value))
-        while error.context:  # the alternative that has come furthest
+        while error.context:  # report the alternative that matched furthest
             error = max(error.context, key=lambda inner: len(inner.path))
         mismatch = MismatchError(error.message[:300])
         for step in reversed(error.absolute_path):
@@ -92,7 +94,7 @@ class JsonSchemaCodec:
 
 
 def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[Any]:
-    """A relative name has been joined to the `$id` of its schema."""
+    """Find a referenced schema by name suffix, because the library has already joined relative names to the `$id`."""
     for name, resource in resources.items():
         if f"/{address}".endswith(f"/{name.lstrip('./')}"):
             return resource
@@ -100,7 +102,7 @@ def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[
 
 
 def _may_backtrack(tree: Any) -> bool:
-    """Whether an expression for the names of properties could take long."""
+    """Return whether any `patternProperties` expression in a schema could backtrack for a long time."""
     if not isinstance(tree, dict):
         return isinstance(tree, list) and any(map(_may_backtrack, tree))
     patterns = tree.get("patternProperties")
@@ -115,7 +117,9 @@ def _is_risky(pattern: str) -> bool:
 
 
 def _prepared(tree: Any, ignored: str) -> Any:
-    """Without `$schema`, with which the library would change to a validator that does not count."""
+    """Copy a schema without the keyword `ignored`, and without `$schema`, which would select an unbudgeted
+    validator.
+    """
     if isinstance(tree, list):
         return _List(_prepared(item, ignored) for item in tree)
     if not isinstance(tree, dict):
@@ -129,7 +133,7 @@ def _prepared(tree: Any, ignored: str) -> Any:
 
 
 class _Object(dict[str, Any]):
-    """The library puts the `repr` of a value into each error, also into those of alternatives that it drops."""
+    """A dict with a short `repr`. The library calls `repr` for every error, even for alternatives that it discards."""
 
     def __repr__(self) -> str:
         return "{...}"
@@ -160,7 +164,7 @@ def _counting(draft: Any) -> Any:
 def _counted(
     is_shallow: bool, check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any
 ) -> list[Any]:
-    """The first error of a keyword."""
+    """Check one keyword against the budget, and return at most its first error."""
     sizes = (len(each) for each in (wanted, value) if isinstance(each, dict | list) and not is_shallow)
     spend(_KEYWORD_ITEMS + sum(sizes) // 2 + (len(value) // CHARACTERS_PER_ITEM if isinstance(value, str) else 0))
     enter(_KEYWORD_LEVELS)
@@ -173,7 +177,7 @@ def _counted(
 
 
 def _is_found(pattern: str, text: str) -> bool | None:
-    """None if the expression cannot be used here: Java has some more."""
+    """Return whether `pattern` occurs in `text`, or None if the pattern is unsupported (Java supports more syntax)."""
     if (compiled := _compiled(pattern)) is None:
         return None
     with suppress(TimeoutError):
@@ -245,10 +249,10 @@ def _multiple_of(validator: Any, unit: Any, value: Any, schema: Any) -> _Errors:
 
 
 _OWN_KEYWORDS: Final = {
-    # Those of the library use `re`, which has no time limit.
+    # The library's versions use `re`, which has no timeout.
     "pattern": _pattern,
     "patternProperties": _pattern_properties,
     "additionalProperties": _additional_properties,
-    "uniqueItems": _unique_items,  # it compares each object with each
-    "multipleOf": _multiple_of,  # with floats, 0.07 is no multiple of 0.01
+    "uniqueItems": _unique_items,  # the library's version is O(n²)
+    "multipleOf": _multiple_of,  # with floats, 0.07 is not a multiple of 0.01
 }

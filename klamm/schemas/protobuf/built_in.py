@@ -1,7 +1,7 @@
-"""The files that a schema can use without references, as in Confluent's registry.
+"""The .proto files that a schema can import without a registry reference, as in Confluent's registry.
 
-Only the modules of `google.protobuf` are imported. Any other generated module would add its file to protobuf's default
-pool, where it can clash with a copy of the program that klamm runs in.
+Only the Python modules of `google.protobuf` are imported. Any other generated module would add its file to protobuf's
+default pool, where it could clash with the host program's copy.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ PATHS: Final = {
     "google.type.": tuple(f"google/type/{name}.proto" for name in _GOOGLE_TYPE.split()),
     "confluent.": tuple(_CONFLUENT),
 }
-"""By the beginning of the names of their types."""
+"""The built-in file paths, by the prefix of their type names."""
 
 
 @cache

@@ -1,4 +1,4 @@
-"""Compares two .proto files, the earlier with the later one, and lists every change that can break readers."""
+"""Compares an old .proto file with a new one, and lists every change that can break readers."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ _GROUPS: Final = {
     "float": "float",
     "double": "double",
 }
-"""Scalar types with the same encoding."""
+"""Groups the scalar types that share a wire encoding."""
 
 
 class Change(NamedTuple):
-    """`kind` is the name that Confluent's registry has for it."""
+    """A breaking change. `kind` is its name in Confluent's registry."""
 
     kind: str
     path: tuple[str, ...]
 
 
 def compare(old: Names, new: Names) -> list[Change]:
-    """The breaking changes from `old` to `new`."""
+    """Return the breaking changes from `old` to `new`."""
     packages = old.file.package, new.file.package
     changes = [Change("PACKAGE_CHANGED", ())] if packages[0] != packages[1] else []
     return changes + _Comparison(old, new).messages(old.file.messages, new.file.messages, _Place(packages, ()))
 
 
 class _Place(NamedTuple):
-    """A message in both versions: their packages, and its names below them."""
+    """A message's location: the old and the new package, and its path within the package."""
 
     packages: tuple[str, str]
     path: tuple[str, ...]
@@ -70,7 +70,7 @@ class _Comparison:
         before, after = ({field.number: field for field in message.fields} for message in (old, new))
         in_one_ofs = {field.number for one_of in old.one_ofs for field in one_of.fields}
         for one_of in new.one_ofs:
-            # A field that moves into a oneof is not missing. Its type is not compared.
+            # A field that has moved into a oneof does not count as removed, and its type is not compared.
             moved = sum(before.pop(field.number, None) is not None for field in one_of.fields)
             if moved > 1:
                 changes.append(Change("MULTIPLE_FIELDS_MOVED_TO_ONEOF", (*place.path, one_of.name)))
@@ -131,20 +131,22 @@ class _Comparison:
         return changes and [*changes, Change("FIELD_NAMED_TYPE_CHANGED", path)]
 
     def _imported_message(self, old: Found, new: Found) -> list[Change]:
-        """Compare by content. The messages of the two files themselves are compared in their own place."""
+        """Compare two imported messages by content. Messages of the two main files are compared separately."""
         if old.file is new.file or (old.file is self._old.file and new.file is self._new.file):
             return []
         assert isinstance(old.type, Message) and isinstance(new.type, Message)
         key = old.name, new.name
         if key not in self._imported:
-            self._imported[key] = []  # a type that contains itself: the outer comparison decides
+            self._imported[key] = []  # a recursive type is assumed compatible; the outer comparison decides
             place = _Place((old.file.package, new.file.package), tuple(_local_name(old).split(".")))
             self._imported[key] = self._message(old.type, new.type, place)
         return self._imported[key]
 
 
 def _type(field: Field, names: Names, scope: str) -> str | Found | None:
-    """The encoding of a scalar or an enum, or the message; None if it is not known."""
+    """Return the encoding group of a scalar or enum field, the resolved message type, or None if the type
+    is unknown.
+    """
     if field.type in _GROUPS:
         return _GROUPS[field.type]
     found = names.find(field.type, scope)
@@ -176,6 +178,6 @@ _TEXTS: Final = {
 
 
 def message(change: Change, new: str, old: str) -> str:
-    """The text of the API. `new` and `old` are the names of the two schemas."""
+    """Format a change as Confluent's message. `new` and `old` label the two schemas."""
     description = _TEXTS[change.kind].format(path="#/" + "/".join(change.path), new=new, old=old)
     return f'{{errorType:"{change.kind}", description:"{description}"}}'

@@ -17,7 +17,10 @@ _FILE_NAME: Final = "default"
 
 
 def descriptor(names: Names) -> bytes:
-    """The descriptor of Confluent's registry: types keep the names of the text. Raises InvalidSchemaError."""
+    """Serialize a file's descriptor like Confluent's registry, with type names as written.
+
+    Raises InvalidSchemaError.
+    """
     try:
         return _Writer(names).file().SerializeToString()
     except ValueError as error:
@@ -37,7 +40,7 @@ class _Writer:
         if file.syntax:
             target.syntax = file.syntax
         for item in file.kept_imports():
-            if self._names.imported(item.path) is not None:  # a client could not load any other
+            if self._names.imported(item.path) is not None:  # a client could not load an unresolved import
                 if item.kind:
                     target.public_dependency.append(len(target.dependency))
                 target.dependency.append(item.path)
@@ -97,7 +100,7 @@ class _Writer:
             if found is not None:
                 target.type = target.TYPE_ENUM if isinstance(found.type, Enum) else target.TYPE_MESSAGE
         if (default := field.option("default")) is not None:
-            # That of bytes keeps its escapes in a descriptor.
+            # In a descriptor, a bytes default keeps its escapes.
             target.default_value = without_quotes(default) if field.type == "bytes" else unescaped(default)
         if (json_name := field.option("json_name")) is not None:
             target.json_name = unescaped(json_name)

@@ -32,7 +32,7 @@ from klamm.schemas.protobuf.tree import (
 
 
 def read_descriptor(text: str, *, is_former: bool = False) -> File:
-    """`is_former`: see `ParsedSchema.former_text`. Raises InvalidSchemaError."""
+    """Parse a base64 descriptor. For `is_former`, see `ParsedSchema.former_text`. Raises InvalidSchemaError."""
     try:
         data = base64.b64decode(re.sub(r"\s", "", text), altchars=b"-_" if "-" in text or "_" in text else None)
     except binascii.Error as error:
@@ -84,7 +84,8 @@ class _Reader:
                 one_ofs[row.oneof_index].fields.append(field)
             else:
                 message.fields.append(field)
-        message.one_ofs = [one_of for one_of in one_ofs if one_of.fields]  # those of optional fields are implied
+        # Drop the synthetic oneofs of optional fields.
+        message.one_ofs = [one_of for one_of in one_ofs if one_of.fields]
         message.enums = [self._enum(enum) for enum in proto.enum_type]
         message.extends = self._extends(proto)
         message.extensions = [Extensions([_range(item, 1)], self._options(item)) for item in proto.extension_range]
@@ -102,7 +103,7 @@ class _Reader:
         if row.HasField("default_value") and (self._is_former or not self._is_proto3):
             default = text_of(row.default_value)
             if kind == "bytes":
-                default = f'"{default}"'  # has its escapes already
+                default = f'"{default}"'  # already escaped
             field.options.append(Option("default", escaped(default) if kind == "string" else default))
         if row.HasField("json_name") and not (self._is_former and row.json_name == camel_case(field.name)):
             field.options.append(Option("json_name", escaped(text_of(row.json_name))))

@@ -1,4 +1,4 @@
-"""Protobuf as one of the kinds of schemas. The protobuf library is imported only for descriptors."""
+"""The `ParsedSchema` implementation for Protobuf. The protobuf library is only imported when descriptors are needed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
 
         schema = ProtobufSchema(Names(read_descriptor(text), others), text)
         if is_new:
-            check(Names(parse_proto(schema.text), others))  # a descriptor can have what no file can
+            # A descriptor can contain things that are invalid in a .proto file.
+            check(Names(parse_proto(schema.text), others))
     else:
         schema = ProtobufSchema(Names(parse_proto(text), others))
     if is_new:
@@ -36,7 +37,7 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
 
 
 class ProtobufSchema:
-    """A `ParsedSchema`. `descriptor`: the base64 that it was read from, if any."""
+    """A parsed Protobuf schema. `descriptor` is the base64 descriptor that it was read from, if any."""
 
     def __init__(self, names: Names, descriptor: str = "") -> None:
         self.names, self._descriptor = names, descriptor
@@ -62,9 +63,9 @@ class ProtobufSchema:
         return proto_text(normal(names, is_former=True) if is_normal else names.file, is_former=True)
 
     def messages(self) -> dict[tuple[int, ...], Descriptor]:
-        """Each message by its indexes, as serializers write them: (0, 1) is the second one in the first one.
+        """Return the message descriptors by their message indexes: (0, 1) is the second message nested in the first.
 
-        The descriptors are in a pool of their own, with all types that they use. Raises InvalidSchemaError.
+        The descriptors are in a private pool, with all the types that they use. Raises InvalidSchemaError.
         """
         return self._messages
 

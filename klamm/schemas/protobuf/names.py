@@ -1,4 +1,4 @@
-"""Finds the types that the fields of a file name."""
+"""Resolves type and extension names in .proto files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from klamm.tuples import NamedTuple
 
 
 class Found(NamedTuple):
-    """A type with its full name."""
+    """A resolved type, with its full name and the file that defines it."""
 
     name: str
     type: Type
@@ -28,7 +28,7 @@ def top_names(item: File | Message) -> list[str]:
 
 
 def types_of(file: File) -> Iterator[tuple[str, Type]]:
-    """All messages and enums of a file, with their full names."""
+    """Yield all messages and enums of a file, with their full names."""
     waiting: list[tuple[str, Sequence[Type]]] = [(file.package, [*file.messages, *file.enums])]
     while waiting:
         scope, items = waiting.pop()
@@ -47,7 +47,7 @@ def built_in_types(prefix: str) -> dict[str, Found]:
 
 
 def _candidates(name: str, scope: str) -> Iterator[str]:
-    """The full names that `name` can mean in a message or package, the innermost one first."""
+    """Yield the full names that `name` could refer to from `scope`, innermost first."""
     if name.startswith("."):
         yield name[1:]
         return
@@ -58,9 +58,9 @@ def _candidates(name: str, scope: str) -> Iterator[str]:
 
 
 class Names:
-    """The types that a file can use: its own, those of the files that it refers to, and the built-in ones.
+    """The types that a file can use: its own, those of referenced files, and the built-in ones.
 
-    `others` has all those files with the names of their references, each after the ones that it refers to.
+    `others` holds the referenced files with their reference names, in dependency order.
     """
 
     def __init__(self, file: File, others: Sequence[tuple[str, Names]]) -> None:
@@ -72,7 +72,7 @@ class Names:
         return {name: found for _, names in self.others for name, found in names.own.items()}
 
     def find(self, name: str, scope: str, *, is_exact: bool = False) -> Found | None:
-        """The type that `name` refers to in a message or package."""
+        """Resolve a type name from within `scope`, a message or package. Returns None if it is unknown."""
         for candidate in _candidates(name, scope):
             found = self.own.get(candidate) or self.referenced.get(candidate)
             for prefix in PATHS:
@@ -81,12 +81,12 @@ class Names:
             if found is not None:
                 return found
         if not is_exact and name.startswith(f".{scope}.") and name[1:].startswith(tuple(PATHS)):
-            # In a built-in package, a former normalized text has the scope before the name as it was written.
+            # In built-in packages, earlier klamm releases normalized a name by simply prefixing the scope.
             return self.find(name[len(scope) + 2 :], scope, is_exact=True)
         return None
 
     def as_map(self, field: Field, scope: str) -> Field:
-        """A field whose type is the entry of a map, as that map; any other as it is."""
+        """Convert a field whose type is a map entry message into a map field. Other fields are returned unchanged."""
         found = None if field.type in SCALARS or field.type == "map" else self.find(field.type, scope)
         if found is None or isinstance(found.type, Enum) or not found.type.is_map_entry():
             return field
@@ -112,7 +112,7 @@ class Names:
         return found
 
     def extension(self, name: str, scope: str) -> tuple[str, Field] | None:
-        """The field of an `extend` that `name` refers to, with its full name."""
+        """Resolve an extension's name, and return its full name and field, or None."""
         known = self._extensions
         return next(((name, known[name]) for name in _candidates(name, scope) if name in known), None)
 

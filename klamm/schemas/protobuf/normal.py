@@ -1,5 +1,4 @@
-"""The normalized form of a .proto file: equal for files that differ only in order, and in how they write types, maps
-and options."""
+"""Normalizes a .proto file, removing differences in order and in how types, maps and options are written."""
 
 from __future__ import annotations
 
@@ -38,7 +37,10 @@ _Numbered = TypeVar("_Numbered", Field, Group)
 
 
 def normal(names: Names, *, is_former: bool = False) -> File:
-    """Fields by number, options by name, and types with full names. `is_former`: see `ParsedSchema.former_text`."""
+    """Sort fields by number and options by name, and qualify type names.
+
+    For `is_former`, see `ParsedSchema.former_text`.
+    """
     return (_FormerForm(names) if is_former else _Form(names)).file(names.file)
 
 
@@ -63,7 +65,7 @@ class _Form:
         return sorted(set(file.imports))
 
     def _type(self, name: str, scope: str) -> str:
-        """The full name of a type, with a dot before it. One that is not known stays as it is."""
+        """Return a type's full name with a leading dot. Unknown names are returned unchanged."""
         found = None if name in SCALARS or name in ("map", "") else self._names.find(name, scope)
         return name if found is None else f".{found.name}"
 
@@ -94,7 +96,7 @@ class _Form:
         return [one_of for one_of in one_ofs if one_of.fields or one_of.groups]
 
     def _extends(self, extends: Sequence[Extend], scope: str) -> list[Extend]:
-        """One for each extended message."""
+        """Merge the `extend` blocks into one per extended message."""
         fields: dict[str, list[Field]] = {}
         for extend in extends:
             if extend.fields:
@@ -141,7 +143,10 @@ class _Form:
         return Service(service.name, methods, self._options(service.options, scope))
 
     def _options(self, options: Sequence[Option], scope: str) -> list[Option]:
-        """A custom option whose extension is known gets its full name, and one value unless it is repeated."""
+        """Sort and normalize options.
+
+        A known custom option gets its full name, and is merged into one unless it is repeated.
+        """
         rows = []
         for option in options:
             extension = self._names.extension(option.head, scope) if option.is_custom else None
@@ -171,13 +176,13 @@ class _Form:
 
 
 class _FormerForm(_Form):
-    """Sorts less, and leaves maps and the values of options as they are."""
+    """The normalization of earlier klamm releases, which sorts less and leaves maps and option values unchanged."""
 
     def _imports(self, file: File) -> list[Import]:
         return sorted(file.imports, key=lambda item: (item.kind != "public", item.path))
 
     def _type(self, name: str, scope: str) -> str:
-        """Any name in a built-in package counted as a type."""
+        """Qualify a type name. Earlier releases treated any name in a built-in package as a known type."""
         full_name = name[1:] if name.startswith(".") else joined(scope, name)
         if name not in SCALARS and name not in ("map", "") and full_name.startswith(tuple(PATHS)):
             return f".{full_name}"
@@ -207,7 +212,7 @@ class _FormerForm(_Form):
 
 
 def _number(word: str) -> str:
-    """A number as Java's `DecimalFormat` writes it, with at most three decimals; any other word as it is."""
+    """Format a number like Java's `DecimalFormat`, with at most three decimals. Other words are returned unchanged."""
     if integer := _INTEGER.fullmatch(word):
         return str(int(word, 8 if integer[1].startswith("0") and integer[1].isdigit() else 0))
     fraction = _FRACTION.fullmatch(word)
@@ -231,7 +236,7 @@ def _shortest(item: Range) -> Range:
 
 
 def _reserved(statements: Sequence[Sequence[Range | str]]) -> list[list[Range | str]]:
-    """A statement for each range, numbers before names."""
+    """Split `reserved` statements into one per range or name, sorted, with numbers first."""
     items = [item for statement in statements for item in statement]
     numbers = sorted((_shortest(item) for item in items if isinstance(item, Range)), key=lambda item: item.start)
     ordered: list[Range | str] = [*numbers, *sorted(item for item in items if isinstance(item, str))]

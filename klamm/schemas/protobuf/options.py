@@ -1,6 +1,7 @@
-"""Options between the text and a descriptor: those of descriptor.proto, and Confluent's `Meta`.
+"""Converts options between .proto text and descriptors: the standard options of descriptor.proto, and Confluent's
+`Meta`.
 
-Other custom options need their own files, and Confluent's registry omits them.
+Other custom options would need their own files, and Confluent's registry omits them too.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _ORDER: Final = """
     php_metadata_namespace ruby_package map_entry idempotency_level debug_redact retention targets edition_defaults
     declaration features feature_support verification
 """.split()  # noqa: SIM905
-"""The options that Confluent's registry keeps, in the order of its text."""
+"""The options that Confluent's registry keeps, in the order in which it prints them."""
 _FORMER: Final = {*_ORDER[: _ORDER.index("retention")], "message_set_wire_format", "lazy", "unverified_lazy", "weak"}
 _META: Final = {
     "FileOptions": "confluent.file_meta",
@@ -45,14 +46,17 @@ _META_FIELDS: Final[Mapping[str, Sequence[str]]] = {
     "params": ("key", "value"),
     "rules": ("name", "doc", "expr", "sql"),
 }
-"""`Meta` and the messages in its fields. Their fields have the numbers from 1 on; all others are strings.
+"""The field names of `Meta` (key "") and its nested messages, numbered from 1. All leaf fields are strings.
 
-No generated class reads them: it would have to be in protobuf's default pool, and it would lose the order of `params`.
+They are parsed by hand: a generated class would have to be in protobuf's default pool, and would lose the order of
+`params`.
 """
 
 
 def new_file() -> descriptor_pb2.FileDescriptorProto:
-    """Of a class that knows no extensions, whatever the program has imported: they would change the options' bytes."""
+    """Create a FileDescriptorProto from a private pool, so that extensions from the host program cannot alter option
+    bytes.
+    """
     file: descriptor_pb2.FileDescriptorProto = _file_class()()
     return file
 
@@ -90,7 +94,7 @@ def _value(field: Any, value: Any) -> Value:
 
 
 def text_of(value: str | bytes) -> str:
-    """The library returns a string that is not UTF-8 as bytes."""
+    """Decode a string field. The library returns bytes if the field is not valid UTF-8."""
     return value if isinstance(value, str) else value.decode("utf-8", "replace")
 
 
@@ -113,13 +117,13 @@ def _read_meta(data: bytes, kind: str) -> dict[str, Value]:
             found |= {name: values} if values else {}
         elif items and items[-1]:
             found[name] = values[-1]
-    if found.get("key") in ('"precision"', '"scale"'):  # as earlier releases of Confluent's registry wrote them
+    if found.get("key") in ('"precision"', '"scale"'):  # the field order of older Confluent releases
         return dict(reversed(found.items()))
     return found
 
 
 def write_options(given: Sequence[Option], owner: Any) -> None:
-    """Set the options of a part of a descriptor. One with a value of the wrong type is left out."""
+    """Set options on a descriptor element. An option whose value has the wrong type is omitted."""
     meta_name = _META.get(owner.options.DESCRIPTOR.name)
     for option in given:
         if option.name in _ORDER:

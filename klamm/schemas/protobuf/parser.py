@@ -1,4 +1,4 @@
-"""Parses .proto files in the languages proto2 and proto3."""
+"""Parses .proto files in proto2 and proto3 syntax."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ _FIELD_NAME: Final = re.compile(r"[\w.]+|\[[\w.]+\]")
 
 
 class _OptionError(Exception):
-    """The brackets of a value match, but it is neither a message nor a list."""
+    """An option value has balanced brackets, but is neither a valid message nor a valid list."""
 
 
 def parse_proto(text: str) -> File:
-    """Raises InvalidSchemaError."""
+    """Parse a .proto file. Raises InvalidSchemaError."""
     return _Parser(Tokens(text)).file()
 
 
@@ -81,7 +81,7 @@ class _Parser:
         return file
 
     def _fault(self, reason: str) -> None:
-        """An error only in a new schema: stored ones can have it."""
+        """Record an error that only rejects new schemas. Schemas that are already stored must remain parsable."""
         self._file.fault = self._file.fault or self._tokens.error(reason)
 
     def _syntax(self) -> None:
@@ -144,7 +144,7 @@ class _Parser:
         if tokens.peek() == "group":
             return self._group(label)
         kind = tokens.name()
-        while tokens.peek().startswith(".") or kind.endswith("."):  # a long name can have line breaks
+        while tokens.peek().startswith(".") or kind.endswith("."):  # a long name can be split across lines
             kind += tokens.name()
             if len(kind) > NAME_LENGTH_MAX:
                 tokens.fail(f"a name can have up to {NAME_LENGTH_MAX} characters")
@@ -308,7 +308,7 @@ class _Parser:
         return option
 
     def _options(self) -> list[Option]:
-        """The options in brackets, if there are any."""
+        """Parse an optional list of options in square brackets."""
         found: list[Option] = []
         if self._tokens.accept("["):
             while not self._tokens.accept("]"):
@@ -369,7 +369,7 @@ class _Parser:
         return items
 
     def _option_fields(self, depth: int) -> Value:
-        """A field that is set several times has a list."""
+        """Parse the fields of a message-valued option. The values of a repeated field name are collected in a list."""
         tokens = self._tokens
         fields: dict[str, Value] = {}
         while not tokens.accept("}"):

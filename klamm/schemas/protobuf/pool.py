@@ -1,7 +1,7 @@
-"""Loads a file and the types that it uses into a private pool of the protobuf library, to read and write values.
+"""Loads a file and its dependencies into a private descriptor pool, for reading and writing values.
 
-The registry accepts and stores files that protoc refuses, and the library is as strict as protoc. So the descriptors
-here have only what decides the bytes and the JSON of a value, and names that clash are changed.
+The registry accepts files that protoc rejects, but the protobuf library is as strict as protoc. So these descriptors
+contain only what affects a value's bytes and JSON, and clashing names are changed.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _Field: Final = descriptor_pb2.FieldDescriptorProto
 
 
 def messages(names: Names) -> dict[tuple[int, ...], Descriptor]:
-    """The messages of a file by their indexes. Raises InvalidSchemaError."""
+    """Return a file's message descriptors, keyed by message indexes. Raises InvalidSchemaError."""
     loader, file = _Loader(names), names.file
     try:
         for _, item in names.others:
@@ -44,7 +44,7 @@ def messages(names: Names) -> dict[tuple[int, ...], Descriptor]:
         loader.load(file)
         loader.load_for_any()
         if not (file.messages or file.enums) and [item.kind for item in file.imports] == ["public"]:
-            file = names.imported(file.imports[0].path) or file  # Confluent's serializers count in that file
+            file = names.imported(file.imports[0].path) or file  # Confluent's serializers index the imported file
             loader.load(file)
         return dict(_indexed(loader.pool, file.messages, loader.package(file), ()))
     except (TypeError, ValueError, KeyError) as error:
@@ -61,7 +61,9 @@ def _indexed(
 
 
 class _Loader:
-    """Knows files by their identity: references can have the same name, or another one than their import."""
+    """Loads files into the pool. Files are tracked by `id()`, as reference names can repeat or differ from import
+    paths.
+    """
 
     def __init__(self, names: Names) -> None:
         self.pool = DescriptorPool()
@@ -71,14 +73,17 @@ class _Loader:
         self._packages: dict[int, str] = {}
         self.symbols: set[str] = set()
         self.moved: dict[int, str] = {}
-        """The full names of enums that are not where their file has them."""
+        """The new full names of enums that were moved to avoid a name clash, by `id()`."""
         self.extensions: set[tuple[str, int]] = set()
         self.has_any = False
         for _, item in (("", names), *reversed(names.others)):
             self.package(item.file)
 
     def package(self, file: File) -> str:
-        """A file with a type that another one has, too, such as its later version, gets a package of its own."""
+        """Return a file's package in the pool.
+
+        If its types clash with another file's, it gets a unique hidden package.
+        """
         if id(file) not in self._packages:
             package = file.package
             if any(joined(package, name) in self.symbols for name in top_names(file)):
@@ -88,7 +93,7 @@ class _Loader:
         return self._packages[id(file)]
 
     def load(self, file: File) -> str:
-        """Add a file after those that it uses, and return its name in the pool."""
+        """Add a file to the pool after its dependencies, and return its name in the pool."""
         if id(file) not in self._paths:
             self._paths[id(file)] = path = f"{len(self._paths)}.proto"
             names = self.root if file is self.root.file else self._names.get(id(file)) or Names(file, ())
@@ -97,7 +102,7 @@ class _Loader:
         return self._paths[id(file)]
 
     def load_for_any(self) -> None:
-        """An Any can hold built-in types that no field has."""
+        """Load all built-in types if the schema uses Any, which can hold types that no field mentions."""
         for prefix in PATHS if self.has_any else ():
             for name in built_in_types(prefix):
                 found = self.root.find(f".{name}", "")
@@ -112,7 +117,7 @@ class _Loader:
 
 
 class _Writer:
-    """`scope` is a full name in the file, and `place` the same one in the pool."""
+    """Builds one file's descriptor. `scope` is a full name in the source file, and `place` is that name in the pool."""
 
     def __init__(self, loader: _Loader, file: File, names: Names) -> None:
         self._loader, self._file, self._names = loader, file, names
@@ -136,7 +141,7 @@ class _Writer:
         return joined(self._loader.package(file), name).rstrip(".")
 
     def _types(self, owner: File | Message, messages: Any, enums: Any, place: str) -> None:
-        """Declare the types before any field, which needs to know where an enum is."""
+        """Declare all types before any field, because fields need to know whether an enum was moved."""
         inner = owner.messages if isinstance(owner, File) else owner.all_messages()
         self._loader.symbols.update(joined(place, name) for name in (*top_names(owner), *(item.name for item in inner)))
         for message in inner:
@@ -145,7 +150,7 @@ class _Writer:
         for enum in owner.enums:
             values = self._values(enum)
             names = {joined(place, name) for name in values}
-            if names & self._loader.symbols:  # values are siblings of their enum, so two enums can clash
+            if names & self._loader.symbols:  # enum values share their enum's scope, so two enums can clash
                 holder = messages.add(name=self._loader.unique(place, enum.name))
                 target = holder.enum_type.add(name=enum.name + "_" * (enum.name in values))
                 self._loader.moved[id(enum)] = f"{joined(place, holder.name)}.{target.name}"
@@ -212,7 +217,7 @@ class _Writer:
         target.name, target.number = field.name, field.number
         target.label = _Field.Label.Value(f"LABEL_{field.label or 'optional'}".upper())
         found = None if field.type in SCALARS else self._find(field.type, scope)
-        if found is None:  # a stored file can name a type that does not exist, and bytes keep what a message has
+        if found is None:  # a stored file can name a missing type; bytes preserve the message's data
             target.type = _Field.Type.Value(f"TYPE_{field.type if field.type in SCALARS else 'bytes'}".upper())
         elif isinstance(found.type, Enum) and self._is_proto3 and found.file.syntax != "proto3":
             target.type = _Field.TYPE_INT32  # a field without presence cannot have a closed enum
@@ -233,7 +238,8 @@ class _Writer:
     def _find(self, name: str, scope: str) -> Found | None:
         found = self._names.find(name, scope)
         if found is not None and found.name.startswith("google.protobuf.") and found.file is not self._file:
-            # A reference that replaces a built-in file does so for all files, as JSON depends on the names.
+            # A reference that replaces a built-in file replaces it everywhere, because the JSON mapping depends on the
+            # names.
             return self._loader.root.referenced.get(found.name) or found
         return found
 
@@ -243,7 +249,7 @@ class _Writer:
         return "." + (self._loader.moved.get(id(found.type)) or self._place(found.name, found.file))
 
     def _extends(self, extends: Sequence[Extend], targets: Any, scope: str) -> None:
-        """Custom options are left out: no value has them."""
+        """Add extension fields. Custom options are skipped, because they never occur in values."""
         for extend in () if self._is_proto3 else extends:
             found = self._find(extend.name, scope)
             if found is None or isinstance(found.type, Enum) or found.file.syntax == "proto3":
@@ -276,7 +282,7 @@ def _one_of(target: Any, name: str, fields: Sequence[descriptor_pb2.FieldDescrip
 
 
 def _json_names(fields: Sequence[descriptor_pb2.FieldDescriptorProto]) -> None:
-    """A field keeps its own name in JSON if another field has its JSON name."""
+    """Assign JSON names. A field whose JSON name is already taken uses its own name instead."""
     taken = {field.name for field in fields}
     for field in fields:
         name = field.json_name or camel_case(field.name)
@@ -285,7 +291,7 @@ def _json_names(fields: Sequence[descriptor_pb2.FieldDescriptorProto]) -> None:
 
 
 def _default(value: str, kind: str, found: Found | None) -> str | None:
-    """A default as a descriptor has it; None if it does not fit the type."""
+    """Convert a default to its descriptor form, or return None if it does not fit the type."""
     word = without_quotes(value)
     if found is not None:
         return word if isinstance(found.type, Enum) and any(item.name == word for item in found.type.values) else None

@@ -1,4 +1,4 @@
-"""Strings as a .proto file has them: in quotes, with escapes."""
+"""Escapes and unescapes the string literals of .proto files."""
 
 from __future__ import annotations
 
@@ -13,17 +13,20 @@ _ESCAPES: Final = str.maketrans(
 
 
 def escaped(text: str) -> str:
-    """A quoted string, with only the escapes that it needs."""
+    """Quote a string, escaping only what is necessary."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
 
 def stored_string(value: str) -> str:
-    """A string or a word as the string that Confluent's registry stores. A numeric escape is a character there."""
+    """Quote a literal or bare word the way Confluent's registry stores it.
+
+    There, a numeric escape means a character.
+    """
     return '"' + _ESCAPE.sub(_unescape, without_quotes(value)).translate(_ESCAPES) + '"'
 
 
 def unescaped(value: str) -> str:
-    """The value of a string. Numeric escapes are bytes of UTF-8."""
+    """Return the value of a string literal. Numeric escapes are UTF-8 bytes."""
     data = _ESCAPE.sub(_unescape, without_quotes(value).encode("utf-8", "replace").decode("latin-1"))
     return data.encode("latin-1", "replace").decode("utf-8", "replace")
 

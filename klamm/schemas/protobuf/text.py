@@ -1,4 +1,4 @@
-"""The text of a .proto file as Confluent's registry stores it."""
+"""Prints a .proto file exactly as Confluent's registry stores it."""
 
 from __future__ import annotations
 
@@ -29,11 +29,14 @@ _WORD: Final = re.compile(r"[\w.+-]+", re.ASCII)
 _QUOTED_WORD: Final = re.compile(r'"\w+"', re.ASCII)
 _SPECIAL: Final = ("default", "json_name")
 _LENGTH_MAX: Final = 1 << 25
-"""Of a block. The indentation of deeply nested lines can be a hundred times their text."""
+"""The maximum length of a block. In deeply nested files, indentation can make the text a hundred times longer."""
 
 
 def proto_text(file: File, *, is_normal: bool = False, is_former: bool = False) -> str:
-    """`is_normal`: the options are in order already. `is_former`: see `ParsedSchema.former_text`."""
+    """Print a file. `is_normal` means that options are already sorted.
+
+    For `is_former`, see `ParsedSchema.former_text`.
+    """
     return _Printer(is_normal and not is_former, is_former).file(file)
 
 
@@ -136,7 +139,7 @@ class _Printer:
         return [f"option {self._option(option)};\n" for option in options]
 
     def _inline(self, options: Sequence[Option], field_type: str = "") -> str:
-        """The options of a field."""
+        """Format a field's options in square brackets."""
         return f" {_short_list([self._option(option, field_type) for option in options])}" if options else ""
 
     def _option(self, option: Option, field_type: str = "") -> str:
@@ -150,7 +153,10 @@ class _Printer:
         return f"{option.name} = {text}"
 
     def _special(self, value: str, kind: str) -> str:
-        """Confluent's registry quotes only strings. Only a word can be read again without quotes."""
+        """Format a `default` or `json_name`.
+
+        Confluent quotes only strings; klamm also quotes what would not parse unquoted.
+        """
         if kind == "bytes":
             return value[1:-1] if _QUOTED_WORD.fullmatch(value) else value
         if self._is_former:
@@ -168,7 +174,7 @@ def _value(value: Value) -> str:
 
 
 def _short_list(texts: Sequence[str]) -> str:
-    """One item is on the same line, more have a line each."""
+    """Format a list: on one line if it has one item, and otherwise with one line per item."""
     return f"[{texts[0]}]" if len(texts) == 1 else f"[\n{_lines(texts)}]"
 
 
@@ -177,7 +183,7 @@ def _lines(texts: Sequence[str]) -> str:
 
 
 def _sections(sections: Iterable[Sequence[str]]) -> str:
-    """Each section that is not empty, after an empty line."""
+    """Join the non-empty sections, each preceded by a blank line."""
     return "".join("\n" + "".join(section) for section in sections if section)
 
 
@@ -188,6 +194,6 @@ def _indented(text: str) -> str:
 
 
 def _block(head: str, sections: Iterable[Sequence[str]]) -> str:
-    """Empty lines between sections are not indented, unless the whole block is in another one."""
+    """Format a block in braces. Blank lines between sections are indented only by enclosing blocks."""
     body = _sections([_indented("".join(section))] for section in sections if section)
     return f"{head} {{{body}}}\n"

@@ -22,7 +22,7 @@ _END: Final = ""
 
 
 class Tokens:
-    """Reads one token after the other. An error names the line and the column."""
+    """A token stream over a .proto file. Errors include the line and column."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -42,7 +42,7 @@ class Tokens:
         """The index of the next token."""
 
     def peek(self) -> str:
-        """The next token; empty at the end."""
+        """Return the next token without consuming it, or "" at the end."""
         return self._tokens[self.position]
 
     def take(self) -> str:
@@ -53,7 +53,7 @@ class Tokens:
         return token
 
     def accept(self, token: str) -> bool:
-        """Skip the next token if it is this one."""
+        """Consume the next token if it equals `token`, and return whether it did."""
         if self.peek() != token:
             return False
         self.position += 1
@@ -64,7 +64,7 @@ class Tokens:
             self.fail(f"expected {token!r}" + (f", found {self.peek()!r}" if self.peek() else ""))
 
     def name(self) -> str:
-        """A name, which may have dots."""
+        """Consume a name, which may contain dots."""
         token = self.peek()
         if not token or not (token[0].isalpha() or token[0] in "_."):
             self.fail(f"expected a name, found {token!r}" if token else "unexpected end of file")
@@ -84,7 +84,7 @@ class Tokens:
             self.fail(f"expected a number, found {token!r}")
 
     def string(self) -> str:
-        """A string without its quotes, with its escapes. Adjacent ones are joined."""
+        """Consume a string, joining adjacent literals. Quotes are removed, and escapes are kept."""
         if self.peek()[:1] not in ('"', "'"):
             self.fail(f"expected a string, found {self.peek()!r}")
         parts = []
@@ -101,7 +101,7 @@ class Tokens:
         self._fail_at(self._starts[self.position], reason)
 
     def error(self, reason: str) -> str:
-        """The text for an error at the next token."""
+        """Format an error message with the position of the next token."""
         return self._error_at(self._starts[self.position], reason)
 
     def _fail_at(self, start: int, reason: str) -> NoReturn:

@@ -34,13 +34,13 @@ MAX: Final = 536870911
 
 
 Value: TypeAlias = "str | list[Value] | dict[str, Value]"
-"""A string is as in the file: quoted and with its escapes, or a word such as a number."""
+"""An option's value. A `str` is the source text: a quoted literal with its escapes, or a bare word such as a number."""
 _NAME_PART: Final = re.compile(r"\(([^)]*)\)|([^.]+)")
 
 
 @dataclass(slots=True)
 class Option:
-    """`name` is as written, such as `(a).b`. `tokens`: a list or a message as a text of one line."""
+    """An option. `name` is as written, such as `(a).b`. `tokens` is the one-line source of a list or message value."""
 
     name: str
     value: Value
@@ -56,7 +56,7 @@ class Option:
         return self.name[1:].partition(")")[0] if self.is_custom else self.name
 
     def nested(self) -> Value:
-        """The value of a custom option itself: `{b: 1}` for `(a).b = 1`."""
+        """Return the value of a custom option's extension field: `{b: 1}` for `(a).b = 1`."""
         value = self.value
         for extension, name in _NAME_PART.findall(self.name)[:0:-1]:
             value = {extension or name: value}
@@ -64,7 +64,7 @@ class Option:
 
 
 class Range(NamedTuple):
-    """`end` is included. `is_single`: written as one number."""
+    """An inclusive range of numbers. `is_single` means that it was written as one number."""
 
     start: int
     end: int
@@ -79,7 +79,7 @@ class Extensions:
 
 @dataclass(slots=True)
 class Field:
-    """`type` is as written, or `map` with `key` and `value` types."""
+    """A field. `type` is the type name as written, or `map`, in which case `key` and `value` hold the types."""
 
     name: str
     number: int
@@ -91,7 +91,7 @@ class Field:
     options: list[Option] = field(default_factory=list)
 
     def option(self, name: str) -> str | None:
-        """The value of an option that has a string or a word."""
+        """Return the value of a scalar option, or None."""
         values = [option.value for option in self.options if option.name == name]
         return values[-1] if values and isinstance(values[-1], str) else None
 
@@ -129,7 +129,7 @@ class Enum:
 
 @dataclass(slots=True)
 class Message:
-    """`reserved` and `extensions` have an item for each statement."""
+    """A message. `reserved` and `extensions` have one item per statement."""
 
     name: str
     fields: list[Field] = field(default_factory=list)
@@ -143,7 +143,7 @@ class Message:
     extensions: list[Extensions] = field(default_factory=list)
 
     def all_fields(self) -> Iterator[Field]:
-        """The fields, and those in a oneof."""
+        """Yield all fields, including those in oneofs."""
         yield from self.fields
         for one_of in self.one_ofs:
             yield from one_of.fields
@@ -155,11 +155,11 @@ class Message:
         return [*self.all_fields(), *self.all_groups()]
 
     def all_messages(self) -> list[Message]:
-        """The nested messages, and those that groups define."""
+        """Return the nested messages, including those that groups define."""
         return self.messages + [Message(group.name, group.fields) for group in self.all_groups()]
 
     def is_map_entry(self) -> bool:
-        """Whether this is the entry of a map in the form that a descriptor has."""
+        """Return whether this is a map entry message, which is how descriptors represent maps."""
         if len(self.fields) != 2 or Option("map_entry", "true") not in self.options:
             return False
         key, value = self.by_number()
@@ -193,7 +193,7 @@ class Service:
 
 
 class Import(NamedTuple):
-    """`kind`: `public`, `weak`, or empty."""
+    """An import. `kind` is `public`, `weak` or empty."""
 
     path: str
     kind: str = ""
@@ -201,9 +201,9 @@ class Import(NamedTuple):
 
 @dataclass(slots=True)
 class File:
-    """`syntax` is empty if the file has none, which means proto2.
+    """A .proto file. `syntax` is empty if the file declares none, which means proto2.
 
-    `fault`: the first thing in its text that a new schema must not have.
+    `fault` is the first error that rejects a new schema but is tolerated in a stored one.
     """
 
     syntax: str = ""
@@ -217,7 +217,7 @@ class File:
     fault: str = ""
 
     def kept_imports(self) -> list[Import]:
-        """Confluent's registry writes the public ones last, and drops the weak ones."""
+        """Return the imports as Confluent's registry writes them: public ones last, and weak ones dropped."""
         return [item for kind in ("", "public") for item in self.imports if item.kind == kind]
 
 
@@ -225,12 +225,12 @@ Type: TypeAlias = Message | Enum
 
 
 def camel_case(name: str) -> str:
-    """The name that a field has in JSON without an option."""
+    """Return a field's default JSON name."""
     return re.sub("_+(.?)", lambda match: match[1].upper(), name)
 
 
 def entry_of(item: Field) -> Message:
-    """The message that the entries of a map have."""
+    """Build the entry message for a map field."""
     name = camel_case(item.name)
     fields = [Field("key", 1, item.key), Field("value", 2, item.value)]
     return Message(f"{name[:1].upper()}{name[1:]}Entry", fields, options=[Option("map_entry", "true")])
@@ -241,7 +241,7 @@ def as_list(value: Value) -> list[Value]:
 
 
 def merged(values: Iterable[Value]) -> Value:
-    """The values of one option, as Confluent's registry joins them: a field in several gets a list of its values."""
+    """Merge several values of one option like Confluent's registry: a field that occurs in several becomes a list."""
     last: Value = {}
     fields: dict[str, list[Value]] = {}
     for last in values:

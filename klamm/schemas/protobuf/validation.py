@@ -13,7 +13,7 @@ _INT32: Final = range(-(1 << 31), 1 << 31)
 
 
 def check(names: Names) -> None:
-    """Raises InvalidSchemaError."""
+    """Validate a file's names, field numbers and type references. Raises InvalidSchemaError."""
     file = names.file
     if file.fault:
         raise InvalidSchemaError(file.fault)

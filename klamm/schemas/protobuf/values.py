@@ -1,8 +1,8 @@
-"""Values of Protobuf, through its own library, in its standard JSON.
+"""Converts Protobuf values between bytes and JSON, using the protobuf library.
 
-klamm goes through nested messages itself, to count them and to name the place of an error. It shows the field names of
-the .proto file, 64-bit integers as numbers, and unknown fields by their number. A well-known type can also be given
-as the message that it is, such as `{"seconds": 5}`.
+klamm walks nested messages itself, to charge the budget and to report the path of an error. Unlike the standard JSON
+mapping, it outputs the .proto field names, 64-bit integers as numbers, and unknown fields by their number. A well-known
+type can also be given as an ordinary message, such as `{"seconds": 5}`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _EXAMPLES: Final[dict[str, Any]] = {
     _LIST: ["text"],
 }
 _WELL_KNOWN: Final = _WRAPPERS | _EXAMPLES.keys()
-"""Those with a JSON form of their own."""
+"""The well-known types, which have a special JSON mapping."""
 _KINDS: Final = frozenset(f"{name}_value" for name in ("null", "number", "string", "bool", "struct", "list"))
 _REALS: Final = (FieldDescriptor.CPPTYPE_FLOAT, FieldDescriptor.CPPTYPE_DOUBLE)
 _INTEGERS: Final = {
@@ -57,7 +57,7 @@ _FAILURES: Final = (json_format.Error, Error, ValueError, TypeError, OverflowErr
 
 
 class ProtobufCodec:
-    """A `Codec`."""
+    """The `Codec` for one Protobuf message."""
 
     def __init__(self, descriptor: Descriptor) -> None:
         self._descriptor, self.name = descriptor, descriptor.full_name
@@ -80,16 +80,16 @@ def _is_repeated(field: Any) -> bool:
 
 
 def _entry_of(field: Any) -> Any:
-    """The key and the value of a map; None for other fields."""
+    """Return a map entry's fields by number (1: key, 2: value), or None if the field is not a map."""
     entry = field.message_type
     return entry.fields_by_number if entry is not None and entry.GetOptions().map_entry else None
 
 
 def _inner_type(outer: Descriptor, url: str) -> Descriptor | None:
-    """That of an Any, if the schema has it."""
+    """Resolve the type URL of an Any, or return None if the schema lacks that type."""
     try:
         inner: Descriptor = outer.file.pool.FindMessageTypeByName(url.rpartition("/")[2])
-    except (KeyError, ValueError, SystemError):  # the last: half of a surrogate pair
+    except (KeyError, ValueError, SystemError):  # SystemError is raised for a lone surrogate
         return None
     return inner
 
@@ -105,7 +105,10 @@ def _parsed(descriptor: Descriptor, data: bytes) -> Message:
 
 
 def _count(descriptor: Descriptor, fields: Any) -> None:
-    """Before the library takes memory for each field of each message: an empty one has only two bytes."""
+    """Charge the budget for all nested messages before the library allocates them.
+
+    An empty one takes only two bytes.
+    """
     spend(1 + len(descriptor.fields) // 8)
     enter()
     for given in fields:
@@ -173,7 +176,9 @@ def _shown_item(field: Any, item: Any, is_readable: bool) -> Any:
 
 
 def _shown_well_known(message: Any) -> Any:
-    """As an ordinary message if the standard form would change it, or has none, such as for the year 10000."""
+    """Convert a well-known type to its standard JSON, or to plain fields if that would lose data (such as
+    year 10000).
+    """
     descriptor, plain = message.DESCRIPTOR, _shown_fields(message, False)
     if len(UnknownFieldSet(message)):
         return plain
@@ -188,7 +193,7 @@ def _shown_well_known(message: Any) -> Any:
             fields = _shown(_parsed(inner, message.value), True)
             return {"@type": message.type_url, **({"value": fields} if inner.full_name in _WELL_KNOWN else fields)}
     except _FAILURES:
-        spend(0)  # unless the budget was the reason
+        spend(0)  # re-raises if the failure was an exhausted budget
     return plain
 
 
@@ -220,7 +225,7 @@ def _fill(message: Any, value: Any) -> None:
 
 
 def _is_plain(name: str, value: Any) -> bool:
-    """Whether a well-known type is given as an ordinary message."""
+    """Return whether a well-known type is given as an ordinary message."""
     if not isinstance(value, dict):
         return False
     if name == _VALUE:
@@ -252,7 +257,7 @@ def _fill_well_known(message: Any, value: Any) -> None:
 
 
 def _with_doubles(value: Any) -> Any:
-    """The numbers of a Struct."""
+    """Convert all numbers in a Struct's JSON to doubles."""
     spend()
     if not isinstance(value, dict | list):
         is_number = isinstance(value, int | float) and not isinstance(value, bool)
@@ -333,7 +338,9 @@ def _map_key(field: Any, text: str) -> Any:
 
 
 def _scalar(field: Any, value: Any) -> Any:
-    """Not through `json_format`, which rounds 9007199254740993.0, and skips what is not base64."""
+    """Convert a scalar. `json_format` is avoided because it rounds 9007199254740993.0 and skips invalid base64
+    characters.
+    """
     kind, is_text = field.cpp_type, isinstance(value, str)
     if field.enum_type is not None:
         return _enum_number(field.enum_type, value)
@@ -372,7 +379,7 @@ def _enum_number(enum: Any, value: Any) -> int:
 
 
 def _example(descriptor: Any, outer: tuple[Descriptor, ...]) -> Any:
-    """`outer`: the messages around it. Optional parts are left out where these would repeat."""
+    """Build an example value. `outer` holds the enclosing messages; optional fields that would recurse are omitted."""
     if descriptor.full_name in _WRAPPERS:
         return _example_item(descriptor.fields[0], outer)
     if descriptor.full_name in _EXAMPLES:
