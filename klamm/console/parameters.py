@@ -87,7 +87,7 @@ def time_of(text: str) -> int:
     if re.fullmatch(r"\d{1,16}", text):
         return int(text)
     try:
-        found = datetime.fromisoformat(text.strip())
-        return max(round((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000), 0)
+        moment = datetime.fromisoformat(text.strip())
+        return max(round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000), 0)
     except (ValueError, OverflowError):
         raise ConsoleError(400, f"{text!r} is neither a time such as 2026-12-24T18:00Z nor a number of ms") from None

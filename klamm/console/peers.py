@@ -34,12 +34,12 @@ class Peers:
         """
         query = f"{query}&local=true" if query else "local=true"
         sent = [self._client.send(*address, Request("GET", path, query)) for address in self._addresses.values()]
-        found = []
+        responses = []
         for reply in sent:
             try:
                 response = yield reply
             except OSError:
                 continue
             if response.status == 200:
-                found.append(json.loads(response.body))
-        return found
+                responses.append(json.loads(response.body))
+        return responses

@@ -94,21 +94,21 @@ class Topics:
         return snapshot
 
     def _read_all(self) -> Work[dict[str, TopicState]]:
-        broker, found = self._cluster.broker, dict[str, TopicState]()
+        broker, states = self._cluster.broker, dict[str, TopicState]()
         for part in in_parts(list(broker.replicas), _PER_STEP):
             for partition in part:
-                log, before = partition.log, found.get(partition.topic, NOTHING)
+                log, before = partition.log, states.get(partition.topic, NOTHING)
                 end = log.high_watermark
                 count = max(end - log.log_start_offset, 0)
-                found[partition.topic] = TopicState(
+                states[partition.topic] = TopicState(
                     before.records + count, before.size_bytes + log.size_bytes, before.end + end
                 )
             yield
         if len(self._cluster.image.cluster.brokers) > 1:
-            yield from self._read_others(found)
-        return found
+            yield from self._read_others(states)
+        return states
 
-    def _read_others(self, found: dict[str, TopicState]) -> Work[None]:
+    def _read_others(self, states: dict[str, TopicState]) -> Work[None]:
         """Add the partitions that other brokers lead to `states`."""
         own_id, led = self._cluster.broker.node_id, dict[tuple[str, int], int]()
         for topics in in_parts(list(self._cluster.image.topics.by_name.values()), _PER_STEP):
@@ -119,8 +119,8 @@ class Topics:
         ends = yield from self._cluster.offsets(led, LATEST)
         for part in in_parts(ends.items(), _PER_STEP):
             for key, end in part:
-                before, start = found.get(key[0], NOTHING), starts.get(key, end).offset
-                found[key[0]] = before._replace(
+                before, start = states.get(key[0], NOTHING), starts.get(key, end).offset
+                states[key[0]] = before._replace(
                     records=before.records + end.offset - start, end=before.end + end.offset
                 )
             yield
@@ -132,8 +132,8 @@ class Topics:
             for replicas in in_parts(sizes.items(), _PER_STEP):
                 for key, size in replicas:
                     if led.get(key) == broker_id:
-                        before = found.get(key[0], NOTHING)
-                        found[key[0]] = before._replace(size_bytes=before.size_bytes + size)
+                        before = states.get(key[0], NOTHING)
+                        states[key[0]] = before._replace(size_bytes=before.size_bytes + size)
                 yield
 
     def _rate(self, name: str, state: TopicState) -> float | None:
@@ -202,9 +202,9 @@ class Topics:
                 wanted += [(topic.name, index) for index in topic.partitions]
                 if len(wanted) > _LAST_RECORDS_MAX:
                     break
-        found = yield from self._cluster.offsets(wanted, MAX_TIMESTAMP)
+        latest = yield from self._cluster.offsets(wanted, MAX_TIMESTAMP)
         times: dict[str, int] = {}
-        for (name, _), row in found.items():
+        for (name, _), row in latest.items():
             times[name] = max(times.get(name, 0), row.timestamp)
         for name, time_ms in times.items():
             self._last_records[name] = snapshot.topics.get(name, NOTHING).end, time_ms

@@ -188,7 +188,7 @@ def _both(name: str) -> tuple[str, str]:
     return f"{name}_total", f"{name}persec"
 
 
-def _count_software(listener: Listener, found: dict[tuple[str, str, str], int]) -> Work[None]:
+def _count_software(listener: Listener, counts: dict[tuple[str, str, str], int]) -> Work[None]:
     """Add a listener's connections to `counts`, keyed by listener name, client software name and version."""
     for part in in_parts(listener.connections, _CONNECTIONS_PER_STEP):
         greetings: dict[tuple[int, bytes] | None, int] = {}
@@ -196,7 +196,7 @@ def _count_software(listener: Listener, found: dict[tuple[str, str, str], int]) 
             greetings[connection.greeting] = greetings.get(connection.greeting, 0) + 1
         for greeting, count in greetings.items():
             key = (listener.name, *_software(greeting))
-            found[key] = found.get(key, 0) + count
+            counts[key] = counts.get(key, 0) + count
         yield
 
 

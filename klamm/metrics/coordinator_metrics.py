@@ -50,17 +50,17 @@ class CoordinatorMetrics:
         self._write_transactions(page)
 
     def _committed(self, groups: list[Group]) -> Work[list[Committed]]:
-        found: list[Committed] = []
+        rows: list[Committed] = []
         for part in in_parts(groups, _GROUPS_PER_STEP):
             for group in part:
                 offsets = yield from waited(self._broker.groups.offsets(OffsetReader(group.group_id), None, False))
-                found += [
+                rows += [
                     (group.group_id, topic, index, committed.offset)
                     for topic, partitions in offsets.topics.items()
                     for index, committed in partitions.items()
                 ]
             yield
-        return found
+        return rows
 
     def _write_lags(self, page: Page, committed: list[Committed]) -> Work[None]:
         ends = yield from self._ends({(topic, index) for _, topic, index, _ in committed})
@@ -100,8 +100,8 @@ class CoordinatorMetrics:
             yield
         if elsewhere := partitions - ends.keys():
             broker = self._broker
-            found = yield from end_offsets(broker.brokers, lambda: broker.metadata.image, elsewhere, _TIMEOUT_MS)
-            ends.update((key, row.offset) for key, row in found.items() if not row.error_code)
+            remote_ends = yield from end_offsets(broker.brokers, lambda: broker.metadata.image, elsewhere, _TIMEOUT_MS)
+            ends.update((key, row.offset) for key, row in remote_ends.items() if not row.error_code)
         return ends
 
     def _write_transactions(self, page: Page) -> None:

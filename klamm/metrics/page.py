@@ -44,10 +44,10 @@ class Page:
 
     def add(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample] | float) -> None:
         """Write a metric that has few samples. A plain number is a single sample without labels."""
-        found = [("", float(samples))] if isinstance(samples, int | float) else list(samples)
+        sample_list = [("", float(samples))] if isinstance(samples, int | float) else list(samples)
         for name in (names,) if isinstance(names, str) else names:
-            if found:
-                self._write((self._head(name, text) + _lines(name, found)).encode("utf-8", "replace"))
+            if sample_list:
+                self._write((self._head(name, text) + _lines(name, sample_list)).encode("utf-8", "replace"))
 
     def add_many(self, names: str | tuple[str, ...], text: str, samples: Iterable[Sample]) -> Work[None]:
         """Write a metric that has many samples, yielding to the event loop between chunks."""

@@ -72,23 +72,23 @@ class RegistryApi:
         if request.method in ("GET", "HEAD", "OPTIONS"):
             return False
         try:
-            found = self._routes.find(request.method, split_context(request.path)[1])
+            route = self._routes.find(request.method, split_context(request.path)[1])
         except InvalidPathError:
             return True
-        return found is None or found.handler not in READING_BODIES
+        return route is None or route.handler not in READING_BODIES
 
     def __call__(self, request: Request) -> Response | Reply[Response]:
         context, path = split_context(request.path)
         method = "GET" if request.method == "HEAD" else request.method
         try:
-            found = self._routes.find(method, path)
+            route = self._routes.find(method, path)
         except InvalidPathError as error:
             return error_response(400, str(error), V1)
-        if found is None:
+        if route is None:
             return error_response(404, f"{request.path} is not a path of the Schema Registry's API", None)
-        if found.handler is None:
-            allowed = {*found.methods, "OPTIONS", *(["HEAD"] if "GET" in found.methods else [])}
-            refusal = error_response(405, f"{request.path} supports only {', '.join(found.methods)}", None)
+        if route.handler is None:
+            allowed = {*route.methods, "OPTIONS", *(["HEAD"] if "GET" in route.methods else [])}
+            refusal = error_response(405, f"{request.path} supports only {', '.join(route.methods)}", None)
             response = Response(200, b"", V1) if request.method == "OPTIONS" else refusal
             return response._replace(headers=[("Allow", ",".join(sorted(allowed)))])
         content_type = _accepted_type(request.headers.get("accept", "*/*"))
@@ -99,7 +99,7 @@ class RegistryApi:
             return error_response(
                 415, f"the body of a request must be {', '.join(_TYPES)}, not {body_type}", content_type
             )
-        operation, names, parameters = found.handler, found.names, request.parameters()
+        operation, names, parameters = route.handler, route.names, request.parameters()
 
         def command(operations: Operations, now_ms: int) -> Result:
             return operation(operations, Call(names, parameters, request.body, context, now_ms))

@@ -21,12 +21,12 @@ _LIFECYCLES: Final = ("STRONG", "WEAK")
 
 def find(state: RegistryState, wanted: Json) -> list[Json]:
     """Return the associations that match all non-empty properties of `wanted`."""
-    found = []
+    matches = []
     for association, created_ms, updated_ms in state.associations.values():
         if all(association.get(name) == value for name, value in wanted.items() if value):
             item = {name: value for name, value in association.items() if name != "tenant"}
-            found.append({**item, "createTs": created_ms, "updateTs": updated_ms})
-    return found
+            matches.append({**item, "createTs": created_ms, "updateTs": updated_ms})
+    return matches
 
 
 def associate(state: RegistryState, tree: Json, now_ms: int) -> Decision[Json, RegistryRecord]:
@@ -78,8 +78,8 @@ def _association(state: RegistryState, resource: dict[str, str], row: dict[str, 
 
 
 def dissociate(state: RegistryState, wanted: Json, now_ms: int) -> Decision[None, RegistryRecord]:
-    found = find(state, wanted)
-    return Decision(None, [association_record(association, now_ms, exists=False) for association in found])
+    matches = find(state, wanted)
+    return Decision(None, [association_record(association, now_ms, exists=False) for association in matches])
 
 
 def _invalid(message: str) -> RegistryError:

@@ -44,20 +44,20 @@ class Operations:
     # --- subjects
 
     def subjects(self, call: Call) -> Result:
-        found = queries.subjects(
+        names = queries.subjects(
             self._state, call.prefix, deleted=call.flag("deleted"), only_deleted=call.flag("deletedOnly")
         )
-        return Decision(call.page([*found]))
+        return Decision(call.page([*names]))
 
     def versions(self, call: Call) -> Result:
-        found = queries.versions(
+        numbers = queries.versions(
             self._state,
             self._subject(call),
             deleted=call.flag("deleted"),
             only_deleted=call.flag("deletedOnly"),
             marks_deleted=call.flag("deletedAsNegative"),
         )
-        return Decision(call.page([*found]))
+        return Decision(call.page([*numbers]))
 
     def version(self, call: Call) -> Result:
         return Decision(self._formatted(self._version(call), call))
@@ -72,8 +72,8 @@ class Operations:
     def version_with_metadata(self, call: Call) -> Result:
         wanted = {call.text("key"): call.text("value")} if call.text("key") and call.text("value") else {}
         subject = self._subject(call)
-        found = queries.schema_with_metadata(self._state, subject, wanted, deleted=call.flag("deleted"))
-        return Decision(self._formatted(found, call))
+        schema = queries.schema_with_metadata(self._state, subject, wanted, deleted=call.flag("deleted"))
+        return Decision(self._formatted(schema, call))
 
     def referenced_by(self, call: Call) -> Result:
         version = queries.version_number(call.path["version"])
@@ -119,10 +119,10 @@ class Operations:
         version, subject = queries.version_number(call.path["version"]), self._subject(call)
         if version == queries.LATEST and not self._state.versions(subject):
             return self._test(call, subject, [])
-        found = self._state.latest(subject) if version == queries.LATEST else self._state.version(subject, version)
-        if found is None:
+        schema = self._state.latest(subject) if version == queries.LATEST else self._state.version(subject, version)
+        if schema is None:
             raise version_not_found(version)
-        return self._test(call, subject, [found])
+        return self._test(call, subject, [schema])
 
     def test_all(self, call: Call) -> Result:
         subject = self._subject(call)
@@ -144,12 +144,12 @@ class Operations:
     # --- schemas
 
     def schemas(self, call: Call) -> Result:
-        found = queries.schemas(
+        matches = queries.schemas(
             self._state, call.prefix, deleted=call.flag("deleted"), only_latest=call.flag("latestOnly")
         )
         if call.text("ruleType"):
-            found = []  # no schema has rules
-        rows = [schema.to_json() for schema in call.page([*found]) if isinstance(schema, StoredSchema)]
+            matches = []  # no schema has rules
+        rows = [schema.to_json() for schema in call.page([*matches]) if isinstance(schema, StoredSchema)]
         return Decision(RawText(compact_json(rows)))  # can be many megabytes, so encode it here, off the event loop
 
     def schema(self, call: Call) -> Result:
@@ -175,8 +175,8 @@ class Operations:
         return Decision(call.page([schema.subject for schema in self._with_schema(call)]))
 
     def schema_versions(self, call: Call) -> Result:
-        found = [{"subject": schema.subject, "version": schema.version} for schema in self._with_schema(call)]
-        return Decision(call.page([*found]))
+        rows = [{"subject": schema.subject, "version": schema.version} for schema in self._with_schema(call)]
+        return Decision(call.page([*rows]))
 
     def _with_schema(self, call: Call) -> list[StoredSchema]:
         return queries.versions_with_schema(self._state, call.id, call.wanted_subject, deleted=call.flag("deleted"))
@@ -186,8 +186,8 @@ class Operations:
         return Decision({name: value for name, value in response.items() if name not in ("subject", "version", "id")})
 
     def ids_of_guid(self, call: Call) -> Result:
-        found = queries.schema_with_guid(self._state, call.path["guid"])
-        return Decision([{"context": context, "id": schema.id} for context, schema in found])
+        matches = queries.schema_with_guid(self._state, call.path["guid"])
+        return Decision([{"context": context, "id": schema.id} for context, schema in matches])
 
     def types(self, call: Call) -> Result:
         return Decision(KINDS)

@@ -48,10 +48,10 @@ def versions(
     """
     if not state.versions(subject, deleted=deleted or only_deleted):
         raise subject_not_found(subject)
-    found = state.versions(subject, deleted=deleted or only_deleted or marks_deleted)
+    stored = state.versions(subject, deleted=deleted or only_deleted or marks_deleted)
     return [
         -schema.version if marks_deleted and schema.is_deleted else schema.version
-        for schema in found
+        for schema in stored
         if schema.is_deleted or not only_deleted
     ]
 
@@ -62,23 +62,23 @@ def schema_version(state: RegistryState, subject: str, version: int, *, deleted:
     others = sorted(state.contexts) if context == DEFAULT_CONTEXT else []
     for candidate in (subject, *(join_subject(other, name) for other in others)):
         if version == LATEST:
-            found = state.latest(candidate)  # never a soft-deleted one, as in Confluent's registry
+            schema = state.latest(candidate)  # never a soft-deleted one, as in Confluent's registry
         else:
-            found = state.version(candidate, version, deleted=deleted)
-        if found is not None:
-            return found
+            schema = state.version(candidate, version, deleted=deleted)
+        if schema is not None:
+            return schema
     if version == LATEST or not state.versions(subject, deleted=deleted):
         raise subject_not_found(subject)
     raise version_not_found(version)
 
 
 def schemas(state: RegistryState, prefix: str, *, deleted: bool, only_latest: bool) -> list[StoredSchema]:
-    found: list[StoredSchema] = []
+    selected: list[StoredSchema] = []
     for subject in sorted(state.subjects):
         if matches_prefix(subject, prefix):
             matching = state.versions(subject, deleted=deleted)
-            found += matching[-1:] if only_latest else matching
-    return found
+            selected += matching[-1:] if only_latest else matching
+    return selected
 
 
 def schema_with_id(state: RegistryState, schema_id: int, subject: str) -> StoredSchema | None:
@@ -88,8 +88,8 @@ def schema_with_id(state: RegistryState, schema_id: int, subject: str) -> Stored
         known = state.with_id_in(join_subject(candidate, name), schema_id)
         if known is not None:
             return known
-        if candidate == context and (found := state.with_id(candidate, schema_id)):
-            return found[0]
+        if candidate == context and (matches := state.with_id(candidate, schema_id)):
+            return matches[0]
     return None
 
 
@@ -101,22 +101,22 @@ def versions_with_schema(state: RegistryState, schema_id: int, subject: str, *, 
     context = split_subject(schema.subject)[0]
     # An import can give one schema several ids; the latest id wins.
     current_id = state.id_of(context, schema.content)
-    found = state.with_id(context, schema.id if current_id is None else current_id)
-    return [stored for stored in found if deleted or not stored.is_deleted]
+    matches = state.with_id(context, schema.id if current_id is None else current_id)
+    return [stored for stored in matches if deleted or not stored.is_deleted]
 
 
 def referencing_ids(state: RegistryState, subject: str, version: int, *, deleted: bool) -> list[int]:
     schema = schema_version(state, subject, version, deleted=True)
-    found = state.referencing(schema.subject, schema.version)
-    return sorted({other.id for other in found if deleted or not other.is_deleted})
+    referrers = state.referencing(schema.subject, schema.version)
+    return sorted({other.id for other in referrers if deleted or not other.is_deleted})
 
 
 def schema_with_guid(state: RegistryState, guid: str) -> list[tuple[str, StoredSchema]]:
     """Return (context, schema) for each context that has this guid. Raises RegistryError if there is none."""
-    found = list(state.with_guid(guid))
-    if not found:
+    matches = list(state.with_guid(guid))
+    if not matches:
         raise schema_not_found(guid)
-    return found
+    return matches
 
 
 def schema_with_metadata(state: RegistryState, subject: str, wanted: dict[str, str], *, deleted: bool) -> StoredSchema:

@@ -228,8 +228,8 @@ class Registration:
             return None
 
         text = parsed.former_text(is_normal=is_normal)
-        if (found := stored_as([text])) is not None:
-            return found
+        if (existing := stored_as([text])) is not None:
+            return existing
         known = self._find(stored_in, self._current(subject, content, is_normal, False))
         if known is not None:
             is_same = known.is_former and known.content.references == content.references
@@ -298,12 +298,12 @@ def _response(schema: StoredSchema) -> Json:
 
 def _merged(*parts: Mapping[str, Any] | None) -> Json | None:
     """Merge metadata objects. Later ones take precedence."""
-    given = [part for part in parts if part is not None]
-    if not given:
+    present = [part for part in parts if part is not None]
+    if not present:
         return None
     merged: Json = {}
     for name in METADATA_PARTS:
-        values = [part[name] for part in given if part.get(name)]
+        values = [part[name] for part in present if part.get(name)]
         if not values:
             continue
         if name == "sensitive":

@@ -81,15 +81,15 @@ class SchemaParser:
 
     def _in_order(self, content: SchemaContent, subject: str) -> dict[_Target, StoredSchema]:
         """Resolve references depth-first, dependencies first. Raises InvalidSchemaError for missing or cyclic ones."""
-        found: dict[_Target, StoredSchema] = {}
+        ordered: dict[_Target, StoredSchema] = {}
         begun: dict[_Target, StoredSchema] = {}
         waiting, length = [_targets(content, subject)], 0
         while waiting:
             target = next(waiting[-1], None)
             if target is None:
                 waiting.pop()
-                found.update([begun.popitem()] if begun else [])
-            elif target not in found:
+                ordered.update([begun.popitem()] if begun else [])
+            elif target not in ordered:
                 stored = self._state.version(target[1], target[2], deleted=True)
                 if stored is None:
                     name = split_subject(target[1])[1] if context_of(target[1]) == context_of(subject) else target[1]
@@ -98,13 +98,13 @@ class SchemaParser:
                     raise InvalidSchemaError(f"version {stored.version} of {stored.subject} refers to itself")
                 begun[target] = stored
                 length += len(stored.content.text)
-                if len(found) + len(begun) > REFERENCED_MAX or length > _REFERENCED_LENGTH_MAX:
+                if len(ordered) + len(begun) > REFERENCED_MAX or length > _REFERENCED_LENGTH_MAX:
                     raise InvalidSchemaError(
                         f"a schema can refer to up to {REFERENCED_MAX:,} others, directly or not, "
                         f"with {_REFERENCED_LENGTH_MAX:,} characters together"
                     )
                 waiting.append(_targets(stored.content, stored.subject))
-        return found
+        return ordered
 
 
 def _targets(content: SchemaContent, parent: str) -> Iterator[_Target]:

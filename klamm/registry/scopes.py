@@ -59,9 +59,9 @@ def _scopes(subject: str) -> Iterator[str]:
 
 def config_for(state: RegistryState, subject: str) -> Json:
     """Return a subject's effective config, which always has a compatibility level."""
-    found = [state.configs[scope] for scope in _scopes(subject) if scope in state.configs]
-    levels = (config["compatibilityLevel"] for config in found if config.get("compatibilityLevel"))
-    return {**(found[0] if found else {}), "compatibilityLevel": next(levels, DEFAULT_LEVEL)}
+    configs = [state.configs[scope] for scope in _scopes(subject) if scope in state.configs]
+    levels = (config["compatibilityLevel"] for config in configs if config.get("compatibilityLevel"))
+    return {**(configs[0] if configs else {}), "compatibilityLevel": next(levels, DEFAULT_LEVEL)}
 
 
 def get_config(state: RegistryState, scope: str, *, or_default: bool) -> Json:
@@ -113,10 +113,10 @@ def actual_subject(state: RegistryState, subject: str) -> str:
 
 def mode_for(state: RegistryState, subject: str) -> str:
     """Return a subject's effective mode."""
-    found = [state.modes[scope] for scope in _scopes(subject) if scope in state.modes]
-    if "READONLY_OVERRIDE" in found[1:]:
+    modes = [state.modes[scope] for scope in _scopes(subject) if scope in state.modes]
+    if "READONLY_OVERRIDE" in modes[1:]:
         return "READONLY_OVERRIDE"  # unlike other modes, this one overrides more specific scopes
-    return found[0] if found else READWRITE
+    return modes[0] if modes else READWRITE
 
 
 def get_mode(state: RegistryState, scope: str, *, or_default: bool) -> Json:

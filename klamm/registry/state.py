@@ -61,17 +61,17 @@ class RegistryState:
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[StoredSchema]:
         """Return a subject's versions in order. `deleted` includes soft-deleted versions."""
-        found = self.subjects.get(subject, {})
-        return [found[version] for version in sorted(found) if deleted or not found[version].is_deleted]
+        by_version = self.subjects.get(subject, {})
+        return [by_version[version] for version in sorted(by_version) if deleted or not by_version[version].is_deleted]
 
     def exists(self, subject: str, *, deleted: bool = False) -> bool:
         """Return whether a subject has any version. `deleted` includes soft-deleted versions."""
-        found = self.subjects.get(subject)
-        return found is not None and (deleted or any(not schema.is_deleted for schema in found.values()))
+        by_version = self.subjects.get(subject)
+        return by_version is not None and (deleted or any(not schema.is_deleted for schema in by_version.values()))
 
     def version(self, subject: str, version: int, *, deleted: bool = False) -> StoredSchema | None:
-        found = self.subjects.get(subject, {}).get(version)
-        return found if found is not None and (deleted or not found.is_deleted) else None
+        schema = self.subjects.get(subject, {}).get(version)
+        return schema if schema is not None and (deleted or not schema.is_deleted) else None
 
     def latest(self, subject: str, *, deleted: bool = False) -> StoredSchema | None:
         versions = self.versions(subject, deleted=deleted)

@@ -92,19 +92,19 @@ class RestApi:
         content_type = _JSON if is_v3 or _wants_json(request) else v2.MEDIA_TYPE
         method = "GET" if request.method == "HEAD" else request.method
         try:
-            found = self._routes.find(method, request.path)
+            route = self._routes.find(method, request.path)
         except InvalidPathError as error:
             return _failed(RestError(400, str(error)), content_type)
-        if found is None:
+        if route is None:
             return _failed(RestError(404, f"HTTP 404 Not Found: {request.path}"), content_type)
-        if found.handler is None:
-            allowed = ", ".join(found.methods)
+        if route.handler is None:
+            allowed = ", ".join(route.methods)
             message = f"HTTP 405 Method Not Allowed: {request.path} supports {allowed}"
             return _failed(RestError(405, message), content_type)._replace(
                 headers=[("Allow", allowed.replace("GET", "GET, HEAD"))]
             )
-        call = Call(request, found.names, self._cluster.for_user(request), self._schemas)
-        return self._steps.begin(_respond(found.handler, call, content_type))
+        call = Call(request, route.names, self._cluster.for_user(request), self._schemas)
+        return self._steps.begin(_respond(route.handler, call, content_type))
 
 
 def _wants_json(request: Request) -> bool:

@@ -136,14 +136,14 @@ class Call:
         A value that is not an object yields a RestError instead. So does a syntax error, which also ends the iteration.
         """
         text = self._text()
-        decoder, at = exact_decoder(text), 0
-        while at < len(text):
-            if text[at].isspace():
-                at += 1
+        decoder, position = exact_decoder(text), 0
+        while position < len(text):
+            if text[position].isspace():
+                position += 1
                 continue
             try:
-                start, (tree, at) = at, decoder.raw_decode(text, at)
-                yield as_object(tree, "a record"), at - start
+                start, (tree, position) = position, decoder.raw_decode(text, position)
+                yield as_object(tree, "a record"), position - start
             except (ValueError, RecursionError) as error:
                 yield RestError(400, f"Bad Request: the body is not valid JSON: {error}"), 0
                 return

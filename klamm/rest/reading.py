@@ -132,24 +132,26 @@ def _shown(data: bytes | None, form: str) -> str:
 
 def _query(call: Call, topic: TopicImage) -> Query:
     """Parse the query parameters. Raises RestError if they are invalid."""
-    given = {name.strip().lower(): value.strip() for name, value in call.parameters.items()}
-    for name in given:
+    parameters = {name.strip().lower(): value.strip() for name, value in call.parameters.items()}
+    for name in parameters:
         if name not in _PARAMETERS:
             raise RestError(400, f"there is no parameter {name!r}; expected {', '.join(sorted(_PARAMETERS))}")
-    form = given.get("format", "auto").lower()
+    form = parameters.get("format", "auto").lower()
     if form not in _FORMATS:
         raise RestError(400, f"format={form!r} is not valid; expected {', '.join(_FORMATS)}")
     partitions = sorted(topic.partitions)
-    if "partition" in given:
-        partitions = sorted({_number(text, "partition") for text in given["partition"].split(",")})
+    if "partition" in parameters:
+        partitions = sorted({_number(text, "partition") for text in parameters["partition"].split(",")})
         for index in partitions:
             if index not in topic.partitions:
                 raise RestError(40402, f"topic {topic.name} has no partition {index}")
-    follows = given.get("follow", "0").lower()
+    follows = parameters.get("follow", "0").lower()
     if follows not in ("", "0", "1", "true", "false"):
         raise RestError(400, f"follow={follows!r} is not valid; expected 1 or 0")
-    limit, timeout_ms = (_number(given[name], name) if given.get(name) else None for name in ("limit", "timeout_ms"))
-    start = _start(given.get("from") or "earliest")
+    limit, timeout_ms = (
+        _number(parameters[name], name) if parameters.get(name) else None for name in ("limit", "timeout_ms")
+    )
+    start = _start(parameters.get("from") or "earliest")
     return Query(start, partitions, follows in ("", "1", "true"), limit, timeout_ms, form)
 
 

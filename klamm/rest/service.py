@@ -42,10 +42,10 @@ class RestService(HttpService):
         Producing and reading records need only WRITE or READ on the topic.
         """
         paths, operation = (_PRODUCED, Operation.WRITE) if request.method == "POST" else (_READ, Operation.READ)
-        found = paths.fullmatch(request.path)
-        if found is None:
+        matched = paths.fullmatch(request.path)
+        if matched is None:
             return super().needs(request)
-        return ((operation, Resource(ResourceType.TOPIC, unquote(found["topic"]))),)
+        return ((operation, Resource(ResourceType.TOPIC, unquote(matched["topic"]))),)
 
     def can_be_held(self, request: Request) -> bool:
         return True

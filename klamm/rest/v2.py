@@ -49,19 +49,19 @@ def topics(call: Call) -> Work[list[str]]:
 
 
 def topic(call: Call) -> Work[Json]:
-    found = call.topic()
-    configs = yield from call.configs(found.name)
+    topic_image = call.topic()
+    configs = yield from call.configs(topic_image.name)
     return {
-        "name": found.name,
+        "name": topic_image.name,
         "configs": {row.name: row.value for row in configs},
-        "partitions": [_partition(index, found.partitions[index]) for index in sorted(found.partitions)],
+        "partitions": [_partition(index, topic_image.partitions[index]) for index in sorted(topic_image.partitions)],
     }
 
 
 def partitions(call: Call) -> Work[list[Json]]:
     yield
-    found = call.topic().partitions
-    return [_partition(index, found[index]) for index in sorted(found)]
+    registrations = call.topic().partitions
+    return [_partition(index, registrations[index]) for index in sorted(registrations)]
 
 
 def partition(call: Call) -> Work[Json]:
@@ -71,10 +71,10 @@ def partition(call: Call) -> Work[Json]:
 
 
 def _registration(call: Call, index: int) -> PartitionRegistration:
-    found = call.topic().partitions.get(index)
-    if found is None:
+    registration = call.topic().partitions.get(index)
+    if registration is None:
         raise partition_not_found()
-    return found
+    return registration
 
 
 def _partition(index: int, registration: PartitionRegistration) -> Json:
@@ -110,21 +110,21 @@ def append(call: Call) -> Work[Json]:
     if not isinstance(rows, list) or not rows:
         raise RestError(422, 'records must be a list with at least one record, such as [{"value": 1}]')
     only = call.number("partition") if "partition" in call.path else None
-    found = yield from call.topic_or_new()
-    if found is None:
+    topic_image = yield from call.topic_or_new()
+    if topic_image is None:
         raise topic_not_found()
-    if only is not None and only not in found.partitions:
+    if only is not None and only not in topic_image.partitions:
         raise partition_not_found()
     forms: dict[str, Form | None] = {"key": None, "value": None}
     if form in ENCODERS:
         records = yield from call.aside(lambda: _records(rows, only, dict.fromkeys(forms, ENCODERS[form])))
     else:
-        values = call.schema_values(found.name)
+        values = call.schema_values(topic_image.name)
         for part in forms:
             forms[part] = yield from values.for_request(form, part, body)
         encoders: dict[str, Encoder] = {part: partial(values.encoded, forms[part], part) for part in forms}
         records = yield from call.schemas.on_thread(lambda: _records(rows, only, encoders), len(call.request.body))
-    results = yield from call.produce(found, records)
+    results = yield from call.produce(topic_image, records)
     rows_out = []
     for some in in_parts(results, _RECORDS_PER_STEP):
         rows_out += [_result(result) for result in some]

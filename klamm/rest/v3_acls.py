@@ -52,13 +52,13 @@ def delete(call: Call) -> Work[Json]:
     return {"data": (yield from rows_of(deleted, lambda one: _row(links, one)))}
 
 
-def _parse(given: Mapping[str, Any], required: Collection[str]) -> Acl:
+def _parse(fields: Mapping[str, Any], required: Collection[str]) -> Acl:
     """Parse an ACL or an ACL filter. Raises RestError if it is invalid."""
-    for name in given.keys() - {*_FIELDS, "cluster_id"}:  # a misspelled filter would match too much
+    for name in fields.keys() - {*_FIELDS, "cluster_id"}:  # a misspelled filter would match too much
         raise RestError(400, f"Bad Request: an ACL has no field {name}; its fields are {', '.join(_FIELDS)}")
     values: list[Any] = []
     for name in _FIELDS:
-        value = given.get(name)
+        value = fields.get(name)
         if value in (None, "") and name in required:
             raise RestError(400, f"Bad Request: {name} is required")
         if not isinstance(value, str | None):

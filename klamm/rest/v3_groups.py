@@ -92,9 +92,9 @@ def _row(links: Links, group: Group) -> Json:
 
 
 def consumers(call: Call) -> Work[Json]:
-    links, found = Links(call), (yield from _group(call))
-    rows = yield from rows_of(found.members, lambda member: _consumer(links, found.group_id, member))
-    return links.listing("KafkaConsumerList", ("consumer-groups", found.group_id, "consumers"), rows)
+    links, described = Links(call), (yield from _group(call))
+    rows = yield from rows_of(described.members, lambda member: _consumer(links, described.group_id, member))
+    return links.listing("KafkaConsumerList", ("consumer-groups", described.group_id, "consumers"), rows)
 
 
 def consumer(call: Call) -> Work[Json]:
@@ -152,18 +152,18 @@ def _assignment(links: Links, group_id: str, member_id: str, topic: str, index: 
 
 
 def lags(call: Call) -> Work[Json]:
-    links, found = Links(call), (yield from _group(call))
-    rows = yield from rows_of((yield from _lags(call, found)), lambda lag: _lag(links, found.group_id, lag))
-    return links.listing("KafkaConsumerLagList", ("consumer-groups", found.group_id, "lags"), rows)
+    links, described = Links(call), (yield from _group(call))
+    rows = yield from rows_of((yield from _lags(call, described)), lambda lag: _lag(links, described.group_id, lag))
+    return links.listing("KafkaConsumerLagList", ("consumer-groups", described.group_id, "lags"), rows)
 
 
 def lag(call: Call) -> Work[Json]:
-    links, found = Links(call), (yield from _group(call))
+    links, described = Links(call), (yield from _group(call))
     wanted = (call.path["topic"], call.number("partition"))
-    for row in (yield from _lags(call, found)):
+    for row in (yield from _lags(call, described)):
         if (row.topic, row.partition) == wanted:
-            return _lag(links, found.group_id, row)
-    raise RestError(404, f"group {found.group_id} has no offset for {wanted[0]}-{wanted[1]}")
+            return _lag(links, described.group_id, row)
+    raise RestError(404, f"group {described.group_id} has no offset for {wanted[0]}-{wanted[1]}")
 
 
 def _lag(links: Links, group_id: str, lag: Lag) -> Json:
@@ -185,15 +185,15 @@ def _lag(links: Links, group_id: str, lag: Lag) -> Json:
 
 
 def lag_summary(call: Call) -> Work[Json]:
-    links, found = Links(call), (yield from _group(call))
-    rows = yield from _lags(call, found)
+    links, described = Links(call), (yield from _group(call))
+    rows = yield from _lags(call, described)
     if not rows:
         raise RestError(404, "Consumer group offsets could not be found.")
     worst = max(rows, key=lambda row: row.end - row.committed)
-    member, path = worst.member, ("consumer-groups", found.group_id)
+    member, path = worst.member, ("consumer-groups", described.group_id)
     member_id = "" if member is None else member.member_id
     fields = {
-        "consumer_group_id": found.group_id,
+        "consumer_group_id": described.group_id,
         "max_lag_consumer_id": member_id,
         "max_lag_instance_id": None if member is None else member.instance_id,
         "max_lag_client_id": "" if member is None else member.client_id,
@@ -204,5 +204,5 @@ def lag_summary(call: Call) -> Work[Json]:
         "max_lag_consumer": links.related(*path, "consumers", member_id),
         "max_lag_partition": links.related("topics", worst.topic, "partitions", worst.partition),
     }
-    name = f"/consumer-groups={found.group_id}/lag-summary"
+    name = f"/consumer-groups={described.group_id}/lag-summary"
     return links.resource("KafkaConsumerGroupLagSummary", (*path, "lag-summary"), name, fields)

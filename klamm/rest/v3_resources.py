@@ -60,15 +60,15 @@ def existing_topic(call: Call) -> TopicImage:
 
     If it does not exist, raise RestError with v3's code, which differs from v2's.
     """
-    found = call.find_topic()
-    if found is None:
+    topic = call.find_topic()
+    if topic is None:
         raise RestError(40403, "This server does not host this topic-partition.")
-    return found
+    return topic
 
 
 def existing_broker(call: Call) -> BrokerRegistration:
     """Return the broker named in the path. Raises RestError if it does not exist."""
-    found = call.cluster.image.cluster.brokers.get(call.number("broker"))
-    if found is None:
+    broker = call.cluster.image.cluster.brokers.get(call.number("broker"))
+    if broker is None:
         raise RestError(404, f"Broker {call.number('broker')} cannot be found.")
-    return found
+    return broker

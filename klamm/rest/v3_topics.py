@@ -57,8 +57,12 @@ def _cluster(call: Call, links: Links) -> Json:
 
 def brokers(call: Call) -> Work[Json]:
     yield
-    links, found = Links(call), call.cluster.image.cluster.brokers
-    rows = [_broker(links, found[broker_id]) for broker_id in sorted(found) if not found[broker_id].fenced]
+    links, registrations = Links(call), call.cluster.image.cluster.brokers
+    rows = [
+        _broker(links, registrations[broker_id])
+        for broker_id in sorted(registrations)
+        if not registrations[broker_id].fenced
+    ]
     return links.listing("KafkaBrokerList", ("brokers",), rows)
 
 
@@ -67,25 +71,25 @@ def broker(call: Call) -> Work[Json]:
     return _broker(Links(call), existing_broker(call))
 
 
-def _broker(links: Links, found: BrokerRegistration) -> Json:
-    path, endpoint = ("brokers", found.broker_id), next(iter(found.listeners.values()), None)
+def _broker(links: Links, registration: BrokerRegistration) -> Json:
+    path, endpoint = ("brokers", registration.broker_id), next(iter(registration.listeners.values()), None)
     fields = {
-        "broker_id": found.broker_id,
+        "broker_id": registration.broker_id,
         "host": None if endpoint is None else endpoint.host,
         "port": None if endpoint is None else endpoint.port,
-        "rack": found.rack,
+        "rack": registration.rack,
         "configs": links.related(*path, "configs"),
         "partition_replicas": links.related(*path, "partition-replicas"),
     }
-    return links.resource("KafkaBroker", path, f"/broker={found.broker_id}", fields)
+    return links.resource("KafkaBroker", path, f"/broker={registration.broker_id}", fields)
 
 
 # -- topics
 
 
 def topics(call: Call) -> Work[Json]:
-    links, found = Links(call), call.cluster.image.topics.by_name
-    rows = yield from rows_of(sorted(found), lambda name: _topic(links, found[name]))
+    links, by_name = Links(call), call.cluster.image.topics.by_name
+    rows = yield from rows_of(sorted(by_name), lambda name: _topic(links, by_name[name]))
     return links.listing("KafkaTopicList", ("topics",), rows)
 
 
@@ -94,9 +98,9 @@ def topic(call: Call) -> Work[Json]:
     return _topic(Links(call), existing_topic(call))
 
 
-def _topic(links: Links, found: TopicImage) -> Json:
-    replicas = max((len(partition.replicas) for partition in found.partitions.values()), default=0)
-    return _described(links, found.name, len(found.partitions), replicas)
+def _topic(links: Links, topic_image: TopicImage) -> Json:
+    replicas = max((len(partition.replicas) for partition in topic_image.partitions.values()), default=0)
+    return _described(links, topic_image.name, len(topic_image.partitions), replicas)
 
 
 def _described(links: Links, name: str, partition_count: int, replica_count: int) -> Json:
@@ -150,11 +154,11 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
 
 def update_topic(call: Call) -> Work[Json]:
     """Increase a topic's partition count."""
-    links, found = Links(call), existing_topic(call)
+    links, topic_image = Links(call), existing_topic(call)
     count = optional((yield from call.body()), "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")
-    yield from call.cluster.run(operations.add_partitions(found.name, count))
+    yield from call.cluster.run(operations.add_partitions(topic_image.name, count))
     return _topic(links, existing_topic(call)) | {"partitions_count": count}
 
 
@@ -168,17 +172,19 @@ def delete_topic(call: Call) -> Work[Response]:
 
 
 def partitions(call: Call) -> Work[Json]:
-    links, found = Links(call), existing_topic(call)
-    indexes = sorted(found.partitions)
-    rows = yield from rows_of(indexes, lambda index: _partition(links, found.name, index, found.partitions[index]))
-    return links.listing("KafkaPartitionList", ("topics", found.name, "partitions"), rows)
+    links, topic_image = Links(call), existing_topic(call)
+    indexes = sorted(topic_image.partitions)
+    rows = yield from rows_of(
+        indexes, lambda index: _partition(links, topic_image.name, index, topic_image.partitions[index])
+    )
+    return links.listing("KafkaPartitionList", ("topics", topic_image.name, "partitions"), rows)
 
 
 def _registration(call: Call) -> tuple[str, int, PartitionRegistration]:
-    found, index = existing_topic(call), call.number("partition")
-    if index not in found.partitions:
+    topic_image, index = existing_topic(call), call.number("partition")
+    if index not in topic_image.partitions:
         raise partition_not_found()
-    return found.name, index, found.partitions[index]
+    return topic_image.name, index, topic_image.partitions[index]
 
 
 def partition(call: Call) -> Work[Json]:
@@ -203,26 +209,26 @@ def _partition(links: Links, name: str, index: int, registration: PartitionRegis
 
 def replicas(call: Call) -> Work[Json]:
     yield
-    links, (name, index, found) = Links(call), _registration(call)
-    rows = [_replica(links, name, index, found, broker_id) for broker_id in found.replicas]
+    links, (name, index, registration) = Links(call), _registration(call)
+    rows = [_replica(links, name, index, registration, broker_id) for broker_id in registration.replicas]
     return links.listing("KafkaReplicaList", ("topics", name, "partitions", index, "replicas"), rows)
 
 
 def replica(call: Call) -> Work[Json]:
     yield
-    links, (name, index, found), broker_id = Links(call), _registration(call), call.number("broker")
-    if broker_id not in found.replicas:
+    links, (name, index, registration), broker_id = Links(call), _registration(call), call.number("broker")
+    if broker_id not in registration.replicas:
         raise RestError(404, f"Broker {broker_id} has no replica of {name}-{index}.")
-    return _replica(links, name, index, found, broker_id)
+    return _replica(links, name, index, registration, broker_id)
 
 
 def broker_replicas(call: Call) -> Work[Json]:
     links, broker_id, known = Links(call), existing_broker(call).broker_id, call.cluster.image.topics.by_name
     rows, pace = [], Pace(100)
     for name in sorted(known):
-        for index, found in sorted(known[name].partitions.items()):
-            if broker_id in found.replicas:
-                rows.append(_replica(links, name, index, found, broker_id))
+        for index, registration in sorted(known[name].partitions.items()):
+            if broker_id in registration.replicas:
+                rows.append(_replica(links, name, index, registration, broker_id))
             if pace.is_over():
                 yield
     return links.listing("KafkaReplicaList", ("brokers", broker_id, "partition-replicas"), rows)

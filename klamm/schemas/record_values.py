@@ -86,9 +86,9 @@ def parse_choice(text: str) -> dict[str, Any] | None:
         return {} if text == "latest" else None
     if re.fullmatch("[0-9]{1,18}", text):
         return {"id": int(text)}
-    found = re.fullmatch("(?:subject:)?(.*?)(?:@([0-9]{1,9}))?", text, re.DOTALL)
-    assert found is not None
-    return {"subject": found[1]} | ({"version": int(found[2])} if found[2] else {})
+    matched = re.fullmatch("(?:subject:)?(.*?)(?:@([0-9]{1,9}))?", text, re.DOTALL)
+    assert matched is not None
+    return {"subject": matched[1]} | ({"version": int(matched[2])} if matched[2] else {})
 
 
 def choice_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:

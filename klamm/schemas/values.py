@@ -56,8 +56,8 @@ class MismatchError(ValueError):
 
 
 def expected(wanted: str, value: Any) -> MismatchError:
-    given = "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else reprlib.repr(value)
-    return MismatchError(f"expected {wanted[:200]}, not {'null' if value is None else given}")
+    actual = "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else reprlib.repr(value)
+    return MismatchError(f"expected {wanted[:200]}, not {'null' if value is None else actual}")
 
 
 def whole_number(value: Any) -> int | None:

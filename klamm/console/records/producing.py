@@ -123,11 +123,11 @@ class _Entered:
         self._budget = Budget(copies * len(parameters.request.body))
 
     def headers(self) -> Work[Headers]:
-        given = self._parameters.get("headers") or []
-        if not isinstance(given, list):
+        pairs = self._parameters.get("headers") or []
+        if not isinstance(pairs, list):
             raise ConsoleError(400, "headers must be a list of pairs")
         headers, pace = [], Pace()
-        for item in given:
+        for item in pairs:
             if not isinstance(item, list) or len(item) != 2 or not isinstance(item[0], str):
                 raise ConsoleError(400, "a header must be a pair of a name and a value")
             headers.append((item[0], (yield from self.data(item[1], f"header {item[0]}", ()))))
@@ -135,21 +135,21 @@ class _Entered:
                 yield
         return tuple(headers)
 
-    def data(self, given: Any, name: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
+    def data(self, entry: Any, name: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
         """Serialize one key, value or header value: a string, null, or `{"format": ..., "text": ...}`."""
-        if given is None:
+        if entry is None:
             return None
-        if isinstance(given, str):
-            given = {"format": "text", "text": given}
-        if not isinstance(given, dict) or not isinstance(given.get("text"), str):
+        if isinstance(entry, str):
+            entry = {"format": "text", "text": entry}
+        if not isinstance(entry, dict) or not isinstance(entry.get("text"), str):
             raise ConsoleError(400, f"{name} must be a text, null, or an object with a format and a text")
-        kind, text = given.get("format", "text"), given["text"]
+        kind, text = entry.get("format", "text"), entry["text"]
         if copy is not None:
             text = text.replace("{{n}}", str(copy))
         if kind == "null":
             return None
         if kind == "schema":
-            return (yield from self._with_schema(Parameters(given), text, name, headers))
+            return (yield from self._with_schema(Parameters(entry), text, name, headers))
         if kind not in _FORMATS:
             raise ConsoleError(400, f"unknown format {kind!r}: use {', '.join(_FORMATS)}, schema or null")
         try:
@@ -157,13 +157,13 @@ class _Entered:
         except (ValueError, OverflowError, struct.error) as error:
             raise ConsoleError(400, f"{name} is not {kind}: {error}") from None
 
-    def _with_schema(self, given: Parameters, text: str, name: str, headers: Headers) -> Work[bytes]:
-        schemas, schema_id, topic = self._schemas, given.get("schema"), self._parameters.text("topic", "")
+    def _with_schema(self, entry: Parameters, text: str, name: str, headers: Headers) -> Work[bytes]:
+        schemas, schema_id, topic = self._schemas, entry.get("schema"), self._parameters.text("topic", "")
         if not isinstance(schema_id, int) or not 0 <= schema_id < 1 << 31:
             raise ConsoleError(400, f"{name}: schema must be the id of a schema")
         if not schemas.has_registry:
             raise ConsoleError(400, "there is no Schema Registry; start klamm with --registry")
-        subject, message, like = (given.text(field, "") if given.get(field) else "" for field in _OF_SCHEMA)
+        subject, message, like = (entry.text(field, "") if entry.get(field) else "" for field in _OF_SCHEMA)
         try:
             original, former = binascii.a2b_base64(like), None
             with suppress(ValueError):

@@ -41,18 +41,18 @@ def parse_filter(text: str) -> Test | None:
     alternatives: list[list[Test]] = [[]]
     position = 0
     while text[position:].strip():
-        found = _TERM.match(text, position)
-        assert found is not None
-        word, quoted, path = found["word"], found["quoted"], found["path"]
-        if found.end() == position or (word is None and quoted is None and path is None):
+        term = _TERM.match(text, position)
+        assert term is not None
+        word, quoted, path = term["word"], term["quoted"], term["path"]
+        if term.end() == position or (word is None and quoted is None and path is None):
             raise ConsoleError(400, f"the filter is invalid from here on: {text[position:].strip()[:50]}")
-        position = found.end()
-        if word is not None and word.lower() == "or" and path is None and not found["not"]:
+        position = term.end()
+        if word is not None and word.lower() == "or" and path is None and not term["not"]:
             alternatives.append([])
             continue
         wanted = re.sub(r"\\(.)", r"\1", quoted) if quoted is not None else word or ""
-        test = _anywhere(wanted) if path is None else _field(path, found["op"], wanted)
-        alternatives[-1].append(_negated(test) if found["not"] else test)
+        test = _anywhere(wanted) if path is None else _field(path, term["op"], wanted)
+        alternatives[-1].append(_negated(test) if term["not"] else test)
     if not alternatives[-1]:
         if len(alternatives) == 1:
             return None

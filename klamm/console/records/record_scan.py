@@ -135,9 +135,9 @@ class Scan:
     def _find_bounds(self, lanes: list[_Lane]) -> Work[None]:
         query = self._query
         wanted = MAX_TIMESTAMP if query.newest else max(query.time_ms or 0, 0)
-        found = yield from self._cluster.offsets([(query.topic, lane.index) for lane in lanes], wanted)
+        offsets = yield from self._cluster.offsets([(query.topic, lane.index) for lane in lanes], wanted)
         for lane in lanes:
-            known = found.get((query.topic, lane.index))
+            known = offsets.get((query.topic, lane.index))
             if known is not None and known.offset >= 0:
                 lane.bound = self._sign * known.timestamp
 

@@ -95,8 +95,8 @@ class Tail:
                 for index, partition in topics[name].partitions.items()
                 if partition.leader != self._cluster.broker.node_id
             ]
-            found = yield from self._cluster.offsets(others, LATEST)
-            ends.update({key: row.offset for key, row in found.items()})
+            remote_ends = yield from self._cluster.offsets(others, LATEST)
+            ends.update({key: row.offset for key, row in remote_ends.items()})
         return ends
 
     def _read(self, key: TopicPartition, start: int, end: int) -> Work[list[Json]]:

@@ -47,8 +47,8 @@ class _Comparison:
             return known
         self._work.take(8 + len(path) // 8 + len(reader.fields) + (len(reader.symbols) + len(writer.symbols)) // 8)
         self._results[key] = []  # a recursive type is assumed compatible; the outer comparison decides
-        found = self._results[key] = self._calculate(reader, writer, path)[:CHANGES_MAX]
-        return found
+        problems = self._results[key] = self._calculate(reader, writer, path)[:CHANGES_MAX]
+        return problems
 
     def _calculate(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
         kind = reader.type_name
@@ -70,11 +70,11 @@ class _Comparison:
         if kind == "enum":
             return _name_difference(reader, writer, path) + _missing_symbols(reader, writer, path)
         if kind == "fixed":
-            found = _name_difference(reader, writer, path)
+            problems = _name_difference(reader, writer, path)
             if reader.size != writer.size:
                 detail = f"expected: {writer.size}, found: {reader.size}"
-                found.append(Difference("FIXED_SIZE_MISMATCH", (*path, "size"), detail))
-            return found
+                problems.append(Difference("FIXED_SIZE_MISMATCH", (*path, "size"), detail))
+            return problems
         return []
 
     def _candidates(self, union: AvroSchema, writer: AvroSchema) -> list[AvroSchema]:
@@ -90,30 +90,30 @@ class _Comparison:
         return [branch for name in names for branch in index.get(name, ())]
 
     def _from_union(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
-        found: list[Difference] = []
+        problems: list[Difference] = []
         for index, branch in enumerate(writer.branches):
             here = (*path, str(index))
             missing = self.compare(reader, branch, here)
             if missing:
-                found += [_lacks(branch, here)] if reader.type_name == "union" else missing
-                del found[CHANGES_MAX:]
-        return found
+                problems += [_lacks(branch, here)] if reader.type_name == "union" else missing
+                del problems[CHANGES_MAX:]
+        return problems
 
     def _fields(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
-        found: list[Difference] = []
+        problems: list[Difference] = []
         for field in reader.fields:
             here = (*path, str(field.position))
             written = _written_field(field, writer)
             if written is not None:
-                found += self.compare(field.schema, written.schema, (*here, "type"))
+                problems += self.compare(field.schema, written.schema, (*here, "type"))
             elif not field.has_default:
                 if field.schema.type_name == "enum" and field.schema.default is not None:
-                    found += self.compare(field.schema, writer, (*here, "type"))
+                    problems += self.compare(field.schema, writer, (*here, "type"))
                 else:
-                    found.append(Difference("READER_FIELD_MISSING_DEFAULT_VALUE", here, field.name))
+                    problems.append(Difference("READER_FIELD_MISSING_DEFAULT_VALUE", here, field.name))
             self._work.take(len(field.aliases))
-            del found[CHANGES_MAX:]
-        return found
+            del problems[CHANGES_MAX:]
+        return problems
 
 
 def _written_field(field: Field, writer: AvroSchema) -> Field | None:

@@ -117,8 +117,8 @@ def time_number(name: str, text: str) -> int:
     Raises MismatchError instead of rounding.
     """
     kind, _, unit = name.rpartition("-")
-    digits, found = _UNITS.get(unit, 0), _FRACTION.search(text)
-    fraction, rest = found[1].rstrip("0") if found else "", _FRACTION.sub("", text, 1)
+    digits, matched = _UNITS.get(unit, 0), _FRACTION.search(text)
+    fraction, rest = matched[1].rstrip("0") if matched else "", _FRACTION.sub("", text, 1)
     try:
         if not kind:
             return (date.fromisoformat(text) - _EPOCH.date()).days

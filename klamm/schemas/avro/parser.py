@@ -80,12 +80,12 @@ class _Parser:
         raise AvroError(f"Schema not yet supported: {write_json(tree)}")
 
     def _reference(self, name: str, space: str | None) -> AvroSchema:
-        found = self.names.get(name) if "." in name or not space else self.names.get(f"{space}.{name}")
-        found = found or self.names.get(name)
-        if found is None:
+        schema = self.names.get(name) if "." in name or not space else self.names.get(f"{space}.{name}")
+        schema = schema or self.names.get(name)
+        if schema is None:
             full_name = name if "." in name or not space else f"{space}.{name}"
             raise AvroError(f"Undefined schema: {full_name}")
-        return found
+        return schema
 
     def _union(self, tree: list[Any], space: str | None) -> AvroSchema:
         union = AvroSchema("union")

@@ -127,11 +127,11 @@ class Comparison:
         return changes
 
     def _distinct(self, parts: Iterable[Node]) -> list[Node]:
-        found: dict[tuple[str, int], Node] = {}
+        distinct: dict[tuple[str, int], Node] = {}
         for part in parts:
             self._work.take()
-            found.setdefault((part.kind, self._number(part.tree)), part)
-        return list(found.values())
+            distinct.setdefault((part.kind, self._number(part.tree)), part)
+        return list(distinct.values())
 
     def _have_partners(self, old: Sequence[Node], new: Sequence[Node], path: Path) -> bool:
         """Return whether each subschema in the shorter list can be paired with a different compatible one in the other
@@ -332,10 +332,10 @@ def _is_open(node: Node) -> bool:
 
 
 def _dependencies(node: Node) -> dict[str, object]:
-    found: dict[str, object] = {}
+    dependencies: dict[str, object] = {}
     for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
-        found.update(node.value(keyword) or {})
-    return found
+        dependencies.update(node.value(keyword) or {})
+    return dependencies
 
 
 def _limits(old: Node, new: Node, path: Path, kind: str) -> list[Change]:

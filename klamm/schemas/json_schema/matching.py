@@ -18,22 +18,22 @@ def matches_all(guesses: Sequence[Sequence[int]], count: int, fits: Callable[[in
         # Breadth-first search for an augmenting path.
         wanted_by: dict[int, tuple[int, int]] = {}
         """Right item -> (the left item that would take it, the right item which that left item would give up)."""
-        waiting, found = deque([(start, -1)]), None
+        waiting, partner = deque([(start, -1)]), None
         while waiting:
             left, own = waiting.popleft()
             likely = (right for right in guesses[left] if right in free)
-            found = next((right for right in chain(likely, free) if fits(left, right)), None)
-            if found is not None:
-                wanted_by[found] = left, own
+            partner = next((right for right in chain(likely, free) if fits(left, right)), None)
+            if partner is not None:
+                wanted_by[partner] = left, own
                 break
             for right, owner in owners.items():
                 if fits(left, right) and right not in wanted_by:
                     wanted_by[right] = left, own
                     waiting.append((owner, right))
-        if found is None:
+        if partner is None:
             return False
-        del free[found]
-        while found != -1:
-            left, own = wanted_by[found]
-            owners[found], found = left, own
+        del free[partner]
+        while partner != -1:
+            left, own = wanted_by[partner]
+            owners[partner], partner = left, own
     return True

@@ -149,12 +149,12 @@ def _type(field: Field, names: Names, scope: str) -> str | Found | None:
     """
     if field.type in _GROUPS:
         return _GROUPS[field.type]
-    found = names.find(field.type, scope)
-    return _INTEGER if found is not None and isinstance(found.type, Enum) else found
+    resolved = names.find(field.type, scope)
+    return _INTEGER if resolved is not None and isinstance(resolved.type, Enum) else resolved
 
 
-def _local_name(found: Found) -> str:
-    return found.name.removeprefix(f"{found.file.package}.")
+def _local_name(resolved: Found) -> str:
+    return resolved.name.removeprefix(f"{resolved.file.package}.")
 
 
 _TEXTS: Final = {

@@ -95,10 +95,10 @@ class _Writer:
         elif field.type in SCALARS:
             target.type = FieldDescriptorProto.Type.Value(f"TYPE_{field.type.upper()}")
         else:
-            found = self._names.find(field.type, scope)
-            target.type_name = f".{found.name}" if found and field.type.startswith(".") else field.type
-            if found is not None:
-                target.type = target.TYPE_ENUM if isinstance(found.type, Enum) else target.TYPE_MESSAGE
+            resolved = self._names.find(field.type, scope)
+            target.type_name = f".{resolved.name}" if resolved and field.type.startswith(".") else field.type
+            if resolved is not None:
+                target.type = target.TYPE_ENUM if isinstance(resolved.type, Enum) else target.TYPE_MESSAGE
         if (default := field.option("default")) is not None:
             # In a descriptor, a bytes default keeps its escapes.
             target.default_value = without_quotes(default) if field.type == "bytes" else unescaped(default)

@@ -110,10 +110,10 @@ class _Reader:
         return field
 
     def _extends(self, owner: FileDescriptorProto | DescriptorProto) -> list[Extend]:
-        found: dict[str, Extend] = {}
+        extends: dict[str, Extend] = {}
         for row in owner.extension:
-            found.setdefault(row.extendee, Extend(text_of(row.extendee))).fields.append(self._field(row))
-        return list(found.values())
+            extends.setdefault(row.extendee, Extend(text_of(row.extendee))).fields.append(self._field(row))
+        return list(extends.values())
 
     def _enum(self, proto: Any) -> Enum:
         values = [EnumValue(text_of(row.name), row.number, self._options(row)) for row in proto.value]

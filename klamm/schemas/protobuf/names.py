@@ -43,7 +43,7 @@ def types_of(file: File) -> Iterator[tuple[str, Type]]:
 
 @cache
 def built_in_types(prefix: str) -> dict[str, Found]:
-    return {name: found for path in PATHS[prefix] for name, found in Names(built_in(path), ()).own.items()}
+    return {name: resolved for path in PATHS[prefix] for name, resolved in Names(built_in(path), ()).own.items()}
 
 
 def _candidates(name: str, scope: str) -> Iterator[str]:
@@ -69,17 +69,17 @@ class Names:
 
     @cached_property
     def referenced(self) -> dict[str, Found]:
-        return {name: found for _, names in self.others for name, found in names.own.items()}
+        return {name: resolved for _, names in self.others for name, resolved in names.own.items()}
 
     def find(self, name: str, scope: str, *, is_exact: bool = False) -> Found | None:
         """Resolve a type name from within `scope`, a message or package. Returns None if it is unknown."""
         for candidate in _candidates(name, scope):
-            found = self.own.get(candidate) or self.referenced.get(candidate)
+            resolved = self.own.get(candidate) or self.referenced.get(candidate)
             for prefix in PATHS:
-                if found is None and candidate.startswith(prefix):
-                    found = built_in_types(prefix).get(candidate)
-            if found is not None:
-                return found
+                if resolved is None and candidate.startswith(prefix):
+                    resolved = built_in_types(prefix).get(candidate)
+            if resolved is not None:
+                return resolved
         if not is_exact and name.startswith(f".{scope}.") and name[1:].startswith(tuple(PATHS)):
             # In built-in packages, earlier klamm releases normalized a name by simply prefixing the scope.
             return self.find(name[len(scope) + 2 :], scope, is_exact=True)
@@ -87,10 +87,10 @@ class Names:
 
     def as_map(self, field: Field, scope: str) -> Field:
         """Convert a field whose type is a map entry message into a map field. Other fields are returned unchanged."""
-        found = None if field.type in SCALARS or field.type == "map" else self.find(field.type, scope)
-        if found is None or isinstance(found.type, Enum) or not found.type.is_map_entry():
+        resolved = None if field.type in SCALARS or field.type == "map" else self.find(field.type, scope)
+        if resolved is None or isinstance(resolved.type, Enum) or not resolved.type.is_map_entry():
             return field
-        key, value = found.type.by_number()
+        key, value = resolved.type.by_number()
         return Field(field.name, field.number, "map", "", key.type, value.type, field.options)
 
     @cached_property
@@ -106,10 +106,10 @@ class Names:
 
     @cached_property
     def _extensions(self) -> dict[str, Field]:
-        found = Names(built_in("confluent/meta.proto"), ()).own_extensions
+        extensions = Names(built_in("confluent/meta.proto"), ()).own_extensions
         for names in (*(names for _, names in self.others), self):
-            found.update(names.own_extensions)
-        return found
+            extensions.update(names.own_extensions)
+        return extensions
 
     def extension(self, name: str, scope: str) -> tuple[str, Field] | None:
         """Resolve an extension's name, and return its full name and field, or None."""

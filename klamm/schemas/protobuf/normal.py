@@ -66,8 +66,8 @@ class _Form:
 
     def _type(self, name: str, scope: str) -> str:
         """Return a type's full name with a leading dot. Unknown names are returned unchanged."""
-        found = None if name in SCALARS or name in ("map", "") else self._names.find(name, scope)
-        return name if found is None else f".{found.name}"
+        resolved = None if name in SCALARS or name in ("map", "") else self._names.find(name, scope)
+        return name if resolved is None else f".{resolved.name}"
 
     def _messages(self, messages: Sequence[Message], scope: str) -> list[Message]:
         return [self._message(message, scope) for message in messages if not message.is_map_entry()]
@@ -152,14 +152,14 @@ class _Form:
             extension = self._names.extension(option.head, scope) if option.is_custom else None
             is_single = extension is not None and extension[1].label != "repeated"
             rows.append((Option(f"({extension[0]})", option.nested()) if extension else option, is_single))
-        found = []
+        normalized = []
         rows.sort(key=lambda row: row[0].head)
         for (_, is_single), group in groupby(rows, lambda row: (row[0].head, row[1])):
             same = [option for option, _ in group]
             if is_single:
                 same = [Option(same[0].name, merged(option.value for option in same))]
-            found += [Option(option.name, self._value(option.value, scope, is_inner=False)) for option in same]
-        return found
+            normalized += [Option(option.name, self._value(option.value, scope, is_inner=False)) for option in same]
+        return normalized
 
     def _value(self, value: Value, scope: str, *, is_inner: bool = True) -> Value:
         if isinstance(value, str):
@@ -186,8 +186,8 @@ class _FormerForm(_Form):
         full_name = name[1:] if name.startswith(".") else joined(scope, name)
         if name not in SCALARS and name not in ("map", "") and full_name.startswith(tuple(PATHS)):
             return f".{full_name}"
-        found = super()._type(name, scope)
-        return f".{name}" if found.startswith(tuple(PATHS)) else found
+        qualified = super()._type(name, scope)
+        return f".{name}" if qualified.startswith(tuple(PATHS)) else qualified
 
     def _messages(self, messages: Sequence[Message], scope: str) -> list[Message]:
         return [self._message(message, scope) for message in messages]

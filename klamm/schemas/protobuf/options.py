@@ -70,17 +70,17 @@ def _file_class() -> Any:
 
 def read_options(options: Message, is_former: bool) -> list[Option]:
     kind = options.DESCRIPTOR.name
-    given = {field.name: (field, value) for field, value in options.ListFields()}
+    present = {field.name: (field, value) for field, value in options.ListFields()}
     if is_former:
-        names = [name for name in given if name in _FORMER and (kind, name) != ("EnumValueOptions", "debug_redact")]
+        names = [name for name in present if name in _FORMER and (kind, name) != ("EnumValueOptions", "debug_redact")]
     else:
-        names = [name for name in _ORDER if name in given]
-    found = [Option(name, value) for name in names for value in as_list(_value(*given[name]))]
+        names = [name for name in _ORDER if name in present]
+    result = [Option(name, value) for name in names for value in as_list(_value(*present[name]))]
     if kind in _META and not is_former:
         parts = (data for number, data in _delimited(options.SerializeToString()) if number == _META_NUMBER)
         if meta := _read_meta(b"".join(parts), ""):
-            found.append(Option(f"({_META[kind]})", meta))
-    return found
+            result.append(Option(f"({_META[kind]})", meta))
+    return result
 
 
 def _value(field: Any, value: Any) -> Value:
@@ -104,31 +104,33 @@ def _delimited(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def _read_meta(data: bytes, kind: str) -> dict[str, Value]:
-    found: dict[str, Value] = {}
+    meta: dict[str, Value] = {}
     fields = _delimited(data)
     for number, name in enumerate(_META_FIELDS[kind], 1):
-        items = [item for at, item in fields if at == number]
+        items = [item for field_number, item in fields if field_number == number]
         values: list[Value] = [
             _read_meta(item, name) if name in _META_FIELDS else escaped(text_of(item)) for item in items
         ]
         if kind == "params":
-            found[name] = values[-1] if values else '""'
+            meta[name] = values[-1] if values else '""'
         elif name in ("params", "tags", "rules"):
-            found |= {name: values} if values else {}
+            meta |= {name: values} if values else {}
         elif items and items[-1]:
-            found[name] = values[-1]
-    if found.get("key") in ('"precision"', '"scale"'):  # the field order of older Confluent releases
-        return dict(reversed(found.items()))
-    return found
+            meta[name] = values[-1]
+    if meta.get("key") in ('"precision"', '"scale"'):  # the field order of older Confluent releases
+        return dict(reversed(meta.items()))
+    return meta
 
 
-def write_options(given: Sequence[Option], owner: Any) -> None:
+def write_options(options: Sequence[Option], owner: Any) -> None:
     """Set options on a descriptor element. An option whose value has the wrong type is omitted."""
     meta_name = _META.get(owner.options.DESCRIPTOR.name)
-    for option in given:
+    for option in options:
         if option.name in _ORDER:
             _set(owner.options, option.name, option.value)
-    if meta := merged(option.nested() for option in given if option.is_custom and option.head.lstrip(".") == meta_name):
+    if meta := merged(
+        option.nested() for option in options if option.is_custom and option.head.lstrip(".") == meta_name
+    ):
         owner.options.MergeFromString(_field(_META_NUMBER, _meta_bytes(meta, "")))
 
 

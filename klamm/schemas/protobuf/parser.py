@@ -198,35 +198,37 @@ class _Parser:
         return one_of
 
     def _reserved(self) -> list[Range | str]:
-        found = self._ranges()
+        ranges = self._ranges()
         if self._options():
             self._fault("'reserved' cannot have options")
         self._tokens.expect(";")
-        return found
+        return ranges
 
     def _extensions(self) -> Extensions:
         items = self._ranges()
-        found = Extensions([item for item in items if isinstance(item, Range)], self._options())
-        if len(found.ranges) < len(items):
+        extensions = Extensions([item for item in items if isinstance(item, Range)], self._options())
+        if len(extensions.ranges) < len(items):
             self._fault("'extensions' must have numbers")
-        if len(found.ranges) > _RANGES_MAX and found.options:  # normalizing repeats the options for each range
+        if (
+            len(extensions.ranges) > _RANGES_MAX and extensions.options
+        ):  # normalizing repeats the options for each range
             self._tokens.fail(f"'extensions' with options can have up to {_RANGES_MAX} ranges")
         self._tokens.expect(";")
-        return found
+        return extensions
 
     def _ranges(self) -> list[Range | str]:
         tokens = self._tokens
-        found: list[Range | str] = []
-        while not found or tokens.accept(","):
+        ranges: list[Range | str] = []
+        while not ranges or tokens.accept(","):
             if tokens.peek()[:1] in ('"', "'"):
-                found.append(tokens.string())
+                ranges.append(tokens.string())
                 continue
             start = tokens.number()
             if tokens.accept("to"):
-                found.append(Range(start, MAX if tokens.accept("max") else tokens.number()))
+                ranges.append(Range(start, MAX if tokens.accept("max") else tokens.number()))
             else:
-                found.append(Range(start, start, is_single=True))
-        return found
+                ranges.append(Range(start, start, is_single=True))
+        return ranges
 
     def _enum(self) -> Enum:
         tokens = self._tokens
@@ -309,13 +311,13 @@ class _Parser:
 
     def _options(self) -> list[Option]:
         """Parse an optional list of options in square brackets."""
-        found: list[Option] = []
+        options: list[Option] = []
         if self._tokens.accept("["):
             while not self._tokens.accept("]"):
-                found.append(self._option())
+                options.append(self._option())
                 if not self._tokens.accept(",") and self._tokens.peek() != "]":
                     self._fault("expected ',' or ']'")
-        return found
+        return options
 
     def _option(self) -> Option:
         tokens = self._tokens

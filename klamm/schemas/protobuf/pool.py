@@ -105,9 +105,9 @@ class _Loader:
         """Load all built-in types if the schema uses Any, which can hold types that no field mentions."""
         for prefix in PATHS if self.has_any else ():
             for name in built_in_types(prefix):
-                found = self.root.find(f".{name}", "")
-                if found is not None:
-                    self.load(found.file)
+                resolved = self.root.find(f".{name}", "")
+                if resolved is not None:
+                    self.load(resolved.file)
 
     def unique(self, scope: str, name: str) -> str:
         while joined(scope, name) in self.symbols:
@@ -216,50 +216,50 @@ class _Writer:
     def _fill(self, field: Field, target: descriptor_pb2.FieldDescriptorProto, scope: str) -> None:
         target.name, target.number = field.name, field.number
         target.label = _Field.Label.Value(f"LABEL_{field.label or 'optional'}".upper())
-        found = None if field.type in SCALARS else self._find(field.type, scope)
-        if found is None:  # a stored file can name a missing type; bytes preserve the message's data
+        resolved = None if field.type in SCALARS else self._find(field.type, scope)
+        if resolved is None:  # a stored file can name a missing type; bytes preserve the message's data
             target.type = _Field.Type.Value(f"TYPE_{field.type if field.type in SCALARS else 'bytes'}".upper())
-        elif isinstance(found.type, Enum) and self._is_proto3 and found.file.syntax != "proto3":
+        elif isinstance(resolved.type, Enum) and self._is_proto3 and resolved.file.syntax != "proto3":
             target.type = _Field.TYPE_INT32  # a field without presence cannot have a closed enum
         else:
-            target.type = _Field.TYPE_ENUM if isinstance(found.type, Enum) else _Field.TYPE_MESSAGE
-            target.type_name = self._use(found)
-        given = {option.name: option.value for option in field.options if isinstance(option.value, str)}
+            target.type = _Field.TYPE_ENUM if isinstance(resolved.type, Enum) else _Field.TYPE_MESSAGE
+            target.type_name = self._use(resolved)
+        options = {option.name: option.value for option in field.options if isinstance(option.value, str)}
         is_number = target.type not in (_Field.TYPE_MESSAGE, _Field.TYPE_STRING, _Field.TYPE_BYTES)
-        if "packed" in given and field.label == "repeated" and is_number:
-            target.options.packed = given["packed"] == "true"
-        if "json_name" in given:
-            target.json_name = unescaped(given["json_name"])
-        if "default" in given and not self._is_proto3 and field.label != "repeated":
-            default = _default(given["default"], field.type, found)
+        if "packed" in options and field.label == "repeated" and is_number:
+            target.options.packed = options["packed"] == "true"
+        if "json_name" in options:
+            target.json_name = unescaped(options["json_name"])
+        if "default" in options and not self._is_proto3 and field.label != "repeated":
+            default = _default(options["default"], field.type, resolved)
             if default is not None:
                 target.default_value = default
 
     def _find(self, name: str, scope: str) -> Found | None:
-        found = self._names.find(name, scope)
-        if found is not None and found.name.startswith("google.protobuf.") and found.file is not self._file:
+        resolved = self._names.find(name, scope)
+        if resolved is not None and resolved.name.startswith("google.protobuf.") and resolved.file is not self._file:
             # A reference that replaces a built-in file replaces it everywhere, because the JSON mapping depends on the
             # names.
-            return self._loader.root.referenced.get(found.name) or found
-        return found
+            return self._loader.root.referenced.get(resolved.name) or resolved
+        return resolved
 
-    def _use(self, found: Found) -> str:
-        self._imports[self._loader.load(found.file)] = None
-        self._loader.has_any |= found.name == "google.protobuf.Any"
-        return "." + (self._loader.moved.get(id(found.type)) or self._place(found.name, found.file))
+    def _use(self, resolved: Found) -> str:
+        self._imports[self._loader.load(resolved.file)] = None
+        self._loader.has_any |= resolved.name == "google.protobuf.Any"
+        return "." + (self._loader.moved.get(id(resolved.type)) or self._place(resolved.name, resolved.file))
 
     def _extends(self, extends: Sequence[Extend], targets: Any, scope: str) -> None:
         """Add extension fields. Custom options are skipped, because they never occur in values."""
         for extend in () if self._is_proto3 else extends:
-            found = self._find(extend.name, scope)
-            if found is None or isinstance(found.type, Enum) or found.file.syntax == "proto3":
+            resolved = self._find(extend.name, scope)
+            if resolved is None or isinstance(resolved.type, Enum) or resolved.file.syntax == "proto3":
                 continue
-            if found.name.startswith("google.protobuf."):
+            if resolved.name.startswith("google.protobuf."):
                 continue
-            ranges = [item for statement in found.type.extensions for item in statement.ranges]
-            numbers = {member.number for member in found.type.members()}
+            ranges = [item for statement in resolved.type.extensions for item in statement.ranges]
+            numbers = {member.number for member in resolved.type.members()}
             for field in extend.fields:
-                key = self._use(found), field.number
+                key = self._use(resolved), field.number
                 is_allowed = field.type != "map" and any(item.start <= field.number <= item.end for item in ranges)
                 if is_allowed and field.number not in numbers and key not in self._loader.extensions:
                     self._loader.extensions.add(key)
@@ -290,11 +290,15 @@ def _json_names(fields: Sequence[descriptor_pb2.FieldDescriptorProto]) -> None:
         taken.add(name)
 
 
-def _default(value: str, kind: str, found: Found | None) -> str | None:
+def _default(value: str, kind: str, resolved: Found | None) -> str | None:
     """Convert a default to its descriptor form, or return None if it does not fit the type."""
     word = without_quotes(value)
-    if found is not None:
-        return word if isinstance(found.type, Enum) and any(item.name == word for item in found.type.values) else None
+    if resolved is not None:
+        return (
+            word
+            if isinstance(resolved.type, Enum) and any(item.name == word for item in resolved.type.values)
+            else None
+        )
     if kind in ("string", "bytes"):
         return unescaped(value) if kind == "string" else word
     if kind == "bool":

@@ -111,9 +111,9 @@ def _count(descriptor: Descriptor, fields: Any) -> None:
     """
     spend(1 + len(descriptor.fields) // 8)
     enter()
-    for given in fields:
-        field = descriptor.fields_by_number.get(given.field_number)
-        if field is not None and field.message_type is not None and not isinstance(data := given.data, int):
+    for wire_field in fields:
+        field = descriptor.fields_by_number.get(wire_field.field_number)
+        if field is not None and field.message_type is not None and not isinstance(data := wire_field.data, int):
             _count(field.message_type, UnknownFieldSet(Empty.FromString(data)) if isinstance(data, bytes) else data)
     leave()
 
@@ -272,7 +272,7 @@ def _with_doubles(value: Any) -> Any:
 
 
 def _fill_fields(message: Any, value: dict[str, Any]) -> None:
-    descriptor, given = message.DESCRIPTOR, dict[Any, str]()
+    descriptor, seen = message.DESCRIPTOR, dict[Any, str]()
     spend(len(value))
     for name, item in value.items():
         field = _field(descriptor, name)
@@ -280,7 +280,7 @@ def _fill_fields(message: Any, value: dict[str, Any]) -> None:
         is_null = field.enum_type is not None and field.enum_type.full_name == _NULL
         if item is None and (_is_repeated(field) or not (is_value or is_null)):
             continue
-        if (other := given.setdefault(field.containing_oneof or field, name)) != name:
+        if (other := seen.setdefault(field.containing_oneof or field, name)) != name:
             raise MismatchError(f"{descriptor.full_name} can have only one of {other} and {name}")
         try:
             _set(message, field, item)
