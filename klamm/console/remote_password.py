@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import binascii
 import hmac
 from base64 import b64decode
 from typing import TYPE_CHECKING, Final
@@ -36,5 +35,5 @@ def _credentials(request: Request) -> bytes:
     scheme, _, value = request.headers.get("authorization", "").partition(" ")
     try:
         return b64decode(value.strip(), validate=True) if scheme.lower() == "basic" else b""
-    except binascii.Error:
+    except ValueError:  # invalid base64, or not ASCII
         return b""

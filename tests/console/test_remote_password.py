@@ -50,3 +50,9 @@ async def test_a_password_of_the_user_is_not_printed(
             headers = {"authorization": f"Basic {b64encode(f'admin:{password}'.encode()).decode()}"}
             assert (await node.http("GET", "/console/", None, headers, "console")).status == status
     assert "password" not in capsys.readouterr().err
+
+
+def test_non_ascii_credentials_are_rejected() -> None:
+    request = Request("GET", "/console/", headers={"authorization": "Basic é"}, peer="192.0.2.1")
+    response = RemotePassword("secret")(request, lambda _: Response(200))
+    assert isinstance(response, Response) and response.status == 401
