@@ -148,3 +148,10 @@ def test_the_apostrophe_of_a_cell_can_be_undone() -> None:
 def test_numbers_and_times_are_compared_as_such(text: str, is_match: bool) -> None:
     value = b'{"exact": 12345678901234567.89, "at": "2026-01-01T00:00:00.000Z", "price": "10.00", "id": 7}'
     assert matches(text, Record(0, 0, None, value)) is is_match
+
+
+@pytest.mark.parametrize(
+    "index", [".²", "." + "9" * 5000, "[" + "9" * 5000 + "]"], ids=["superscript", "dot", "brackets"]
+)
+def test_an_invalid_array_index_matches_nothing(index: str) -> None:
+    assert not matches(f"value.tags{index}=a")

@@ -132,7 +132,7 @@ def _field(path: str, op: str, wanted: str) -> Test:
     part = 0 if name == "key" else 1
     if op == ":" and not steps:
         return _part_contains(part, wanted)
-    route = [int(index) if index else key for key, index in _STEP.findall(steps)]
+    route = [index or key for key, index in _STEP.findall(steps)]
     return _compared(lambda candidate: _at(candidate.tree(part), route), op, wanted)
 
 
@@ -143,12 +143,12 @@ def _header(candidate: ShownRecord, name: str) -> Any:
     return _MISSING
 
 
-def _at(value: Any, route: list[str | int]) -> Any:
+def _at(value: Any, route: list[str]) -> Any:
     """Return the value at the path `route` in a JSON value, or `_MISSING`."""
     for step in route:
-        if isinstance(value, dict) and str(step) in value:
-            value = value[str(step)]
-        elif isinstance(value, list) and str(step).isdigit() and int(step) < len(value):
+        if isinstance(value, dict) and step in value:
+            value = value[step]
+        elif isinstance(value, list) and step.isdecimal() and len(step) < 10 and int(step) < len(value):
             value = value[int(step)]
         else:
             return _MISSING
