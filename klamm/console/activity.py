@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
     from klamm.console.rebalances import Rebalances
-    from klamm.console.records.record_filter import Test
+    from klamm.console.records.record_filter import RecordPredicate
     from klamm.console.request_observer import RequestObserver
     from klamm.metadata.image.image import MetadataDelta
     from klamm.runtime.steps import Work
@@ -47,7 +47,7 @@ class Activity:
             for watcher in self._watchers:
                 watcher(row)
 
-    def stream(self, stream: EventStream, parameters: Parameters, test: Test | None) -> Work[None]:
+    def stream(self, stream: EventStream, parameters: Parameters, test: RecordPredicate | None) -> Work[None]:
         """Send activity rows until the client disconnects."""
         tail = Tail(
             self._cluster.for_user(parameters.request),

@@ -15,7 +15,7 @@ from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.metrics.rates import Rates
     from klamm.metrics.request_samples import RequestSamples
     from klamm.server.broker import Broker
@@ -49,13 +49,13 @@ class BrokerMetrics:
                     self._isr_shrinks += len(partition.isr) < len(former.isr)
                     self._isr_expands += len(partition.isr) > len(former.isr)
 
-    def write(self, page: Page) -> Work[None]:
+    def write(self, page: MetricsPage) -> Work[None]:
         yield from self._write_traffic(page)
         yield from self._write_replicas(page)
         yield from self._write_connections(page)
         yield from self._write_requests(page)
 
-    def _write_traffic(self, page: Page) -> Work[None]:
+    def _write_traffic(self, page: MetricsPage) -> Work[None]:
         broker, by_topic = yield from self._traffic.totals()
         for column, (name, text) in enumerate(COLUMNS):
             samples: list[Sample] = [("", broker[column])]
@@ -70,7 +70,7 @@ class BrokerMetrics:
         for name in ("producemessageconversions", "fetchmessageconversions"):
             page.add(_both(f"kafka_server_brokertopicmetrics_{name}"), "klamm never converts batches", 0)
 
-    def _write_replicas(self, page: Page) -> Work[None]:
+    def _write_replicas(self, page: MetricsPage) -> Work[None]:
         replicas = self._broker.replicas
         led = under_replicated = under_min_isr = at_min_isr = 0
         for part in in_parts(list(replicas), _CONNECTIONS_PER_STEP):
@@ -107,7 +107,7 @@ class BrokerMetrics:
         page.add(_both(f"{name}_incrementalfetchsessionevictions"), "Evicted fetch sessions", sessions.evictions)
         page.add("kafka_server_kafkaserver_brokerstate", "3: the broker is running", _RUNNING)
 
-    def _write_connections(self, page: Page) -> Work[None]:
+    def _write_connections(self, page: MetricsPage) -> Work[None]:
         listeners = self._broker.listeners.all
         counts = [(each.name, each.connection_count, each.accepted_count) for each in listeners]
         created = [(name, self._rates.per_second(f"created {name}", accepted)) for name, _, accepted in counts]
@@ -143,7 +143,7 @@ class BrokerMetrics:
         text = "100 while the limit of connections is reached"
         page.add("kafka_network_acceptor_acceptorblockedpercent", text, blocked)
 
-    def _write_requests(self, page: Page) -> Work[None]:
+    def _write_requests(self, page: MetricsPage) -> Work[None]:
         samples = self._samples
         samples.settle()
         counts: dict[tuple[str, int], int] = {}

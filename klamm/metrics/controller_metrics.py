@@ -11,7 +11,7 @@ from klamm.metrics.rates import QUANTILES, quantile
 from klamm.runtime.steps import Pace, Work
 
 if TYPE_CHECKING:
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.metrics.rates import Rates
     from klamm.server.broker import Broker
 
@@ -46,12 +46,12 @@ class ControllerMetrics:
             self._elections.append((now_ms, now_ms - self._leaderless_ms))
             self._leaderless_ms = None
 
-    def write(self, page: Page, unclean_elections: int) -> Work[None]:
+    def write(self, page: MetricsPage, unclean_elections: int) -> Work[None]:
         if self._broker.config.is_controller:
             yield from self._write_controller(page, unclean_elections)
         self._write_quorum(page)
 
-    def _write_controller(self, page: Page, unclean_elections: int) -> Work[None]:
+    def _write_controller(self, page: MetricsPage, unclean_elections: int) -> Work[None]:
         image = self._broker.metadata.image
         partitions = offline = not_preferred = 0
         pace = Pace(500)
@@ -98,7 +98,7 @@ class ControllerMetrics:
             return 0.0
         return max(self._broker.clock.time_ms() - log.active_segment.max_timestamp, 0.0)
 
-    def _write_quorum(self, page: Page) -> None:
+    def _write_quorum(self, page: MetricsPage) -> None:
         log = self._broker.metadata.log
         raft = log.raft
         grown = self._rates.per_second("metadata records", raft.end_offset)

@@ -12,7 +12,7 @@ from klamm.server.shares.end_offsets import end_offsets
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group import Group
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.server.broker import Broker
 
 _GROUPS_PER_STEP: Final = 50
@@ -31,7 +31,7 @@ class CoordinatorMetrics:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
 
-    def write(self, page: Page) -> Work[None]:
+    def write(self, page: MetricsPage) -> Work[None]:
         groups: list[Group] = []
         for shard in self._broker.groups.runtime.shards:
             groups += shard.listing.committed()
@@ -62,7 +62,7 @@ class CoordinatorMetrics:
             yield
         return rows
 
-    def _write_lags(self, page: Page, committed: list[Committed]) -> Work[None]:
+    def _write_lags(self, page: MetricsPage, committed: list[Committed]) -> Work[None]:
         ends = yield from self._ends({(topic, index) for _, topic, index, _ in committed})
         offsets: list[Sample] = []
         lags: list[Sample] = []
@@ -104,7 +104,7 @@ class CoordinatorMetrics:
             ends.update((key, row.offset) for key, row in remote_ends.items() if not row.error_code)
         return ends
 
-    def _write_transactions(self, page: Page) -> None:
+    def _write_transactions(self, page: MetricsPage) -> None:
         """Write the partition load times. As in Kafka, they are NaN if no partition was loaded recently."""
         broker = self._broker
         since_ms = broker.clock.monotonic_ms() - _LOAD_WINDOW_MS

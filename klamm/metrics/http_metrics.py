@@ -8,7 +8,7 @@ from klamm.metrics.page import labels
 from klamm.metrics.rates import quantile
 
 if TYPE_CHECKING:
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.metrics.rates import Rates
     from klamm.registry.service import RegistryService
     from klamm.server.http_services import HttpService
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _KINDS: Final = ("avro", "json", "protobuf")
 
 
-def write_http(page: Page, name: str, service: HttpService, rates: Rates) -> None:
+def write_http(page: MetricsPage, name: str, service: HttpService, rates: Rates) -> None:
     """Write an HTTP service's request and connection metrics, with `name` as their prefix."""
     usage = service.usage
     rate = rates.per_second(name, usage.requests)
@@ -32,7 +32,7 @@ def write_http(page: Page, name: str, service: HttpService, rates: Rates) -> Non
         page.add(f"{name}_jetty_metrics_connections_{end}_rate", "Connections per second", rate)
 
 
-def write_registry(page: Page, service: RegistryService, rates: Rates) -> None:
+def write_registry(page: MetricsPage, service: RegistryService, rates: Rates) -> None:
     name = "kafka_schema_registry"
     write_http(page, name, service, rates)
     counts = service.schema_counts()

@@ -31,7 +31,7 @@ def value_text(value: float) -> str:
     return repr(value)
 
 
-class Page:
+class MetricsPage:
     """Formats one scrape response. `write` receives it in chunks, and returns a reply to wait for if its buffer is
     full.
 

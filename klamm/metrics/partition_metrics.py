@@ -11,7 +11,7 @@ from klamm.server.config.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
 
@@ -70,7 +70,7 @@ class PartitionMetrics:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
 
-    def write(self, page: Page) -> Work[None]:
+    def write(self, page: MetricsPage) -> Work[None]:
         replicas = self._broker.replicas
         led: list[tuple[str, Partition]] = []
         logs: list[tuple[str, PartitionLog]] = []
@@ -88,7 +88,7 @@ class PartitionMetrics:
         yield from self._write_topics(page, led)
         self._write_brokers(page)
 
-    def _write_topics(self, page: Page, led: list[tuple[str, Partition]]) -> Work[None]:
+    def _write_topics(self, page: MetricsPage, led: list[tuple[str, Partition]]) -> Work[None]:
         topics = self._broker.metadata.image.topics.by_name
         counts = []
         preferred = []
@@ -106,7 +106,7 @@ class PartitionMetrics:
         yield from page.add_many("kafka_topic_partition_leader_is_preferred", text, preferred)
         yield from page.add_many("kafka_topic_partitions", "Partitions of a topic", counts)
 
-    def _write_brokers(self, page: Page) -> None:
+    def _write_brokers(self, page: MetricsPage) -> None:
         """Write the list of running brokers. Only the broker with the lowest id does so, to avoid duplicates."""
         brokers = [each for each in self._broker.metadata.image.cluster.brokers.values() if not each.fenced]
         if min((each.broker_id for each in brokers), default=-1) != self._broker.node_id:

@@ -13,7 +13,7 @@ from klamm.metrics.page import labels
 from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
-    from klamm.metrics.page import Page
+    from klamm.metrics.page import MetricsPage
     from klamm.metrics.rates import Rates
     from klamm.runtime.clock import Clock
 
@@ -44,7 +44,7 @@ class ProcessMetrics:
             self._collections += 1
             self._collecting_ms += self._clock.monotonic_ms() - self._collection_start_ms
 
-    def write(self, page: Page) -> None:
+    def write(self, page: MetricsPage) -> None:
         """Write the process metrics. Must run on the event loop's thread, whose CPU time it measures."""
         idle = max(1.0 - self._rates.per_second("loop", thread_time() - self._loop_start_s), 0.0)
         text = "The share of time in which the event loop is idle"
@@ -77,7 +77,7 @@ class ProcessMetrics:
             [("count", collector, self._collections), ("sum", collector, self._collecting_ms / 1000)],
         )
 
-    def _write_disk(self, page: Page) -> None:
+    def _write_disk(self, page: MetricsPage) -> None:
         rows = dict(line.split(b": ") for line in self._disk.read("/proc/self/io").splitlines())
         name = "kafka_server_kafkaserver_linux_disk"
         page.add(f"{name}_read_bytes", "Bytes that the process has read from disks", int(rows[b"read_bytes"]))

@@ -38,7 +38,7 @@ def request_names(api_key: int, *, by_follower: bool) -> tuple[str, ...]:
     return (name, "FetchFollower" if by_follower else "FetchConsumer") if api_key == FETCH else (name,)
 
 
-class Times:
+class RequestLatencies:
     """The latest latencies of one request type in ms: time in the handler (local), and time waiting afterwards
     (remote).
     """
@@ -59,7 +59,7 @@ class RequestSamples:
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._counts, self._clock = broker, broker.request_counts, broker.clock
-        self.times = {name: Times() for name in ("Produce", "FetchConsumer", "FetchFollower")}
+        self.times = {name: RequestLatencies() for name in ("Produce", "FetchConsumer", "FetchFollower")}
         """Latencies by request name. The names that dashboards need are always present; others are added on
         first use.
         """
@@ -115,7 +115,7 @@ class RequestSamples:
         names = request_names(call.context.api_key, by_follower=is_follower(call.context.client_id))
         local_ms, remote_ms = call.handled_ms - call.began_ms, self._clock.monotonic_ms() - call.handled_ms
         for name in names:
-            self.times.setdefault(name, Times()).add(local_ms, remote_ms)
+            self.times.setdefault(name, RequestLatencies()).add(local_ms, remote_ms)
             self._measured[name] = self._measured.get(name, 0) + 1
         if response is not None and (code := first_error(response)):
             error = errors.name_of(code)

@@ -13,7 +13,7 @@ from klamm.metrics.broker_metrics import BrokerMetrics
 from klamm.metrics.controller_metrics import ControllerMetrics
 from klamm.metrics.coordinator_metrics import CoordinatorMetrics
 from klamm.metrics.http_metrics import write_http, write_registry
-from klamm.metrics.page import OPEN_METRICS, TEXT, Page
+from klamm.metrics.page import OPEN_METRICS, TEXT, MetricsPage
 from klamm.metrics.partition_metrics import PartitionMetrics
 from klamm.metrics.process_metrics import ProcessMetrics
 from klamm.metrics.rates import Rates
@@ -119,12 +119,12 @@ class MetricsService(HttpService):
         self, is_open_metrics: bool, is_compressed: bool, write: Callable[[bytes], Reply[None] | None]
     ) -> Work[None]:
         if not is_compressed:
-            return (yield from self._write(Page(write, is_open_metrics=is_open_metrics)))
+            return (yield from self._write(MetricsPage(write, is_open_metrics=is_open_metrics)))
         gzip = gzip_stream()
-        yield from self._write(Page(lambda data: write(gzip.compress(data)), is_open_metrics=is_open_metrics))
+        yield from self._write(MetricsPage(lambda data: write(gzip.compress(data)), is_open_metrics=is_open_metrics))
         write(gzip.flush())
 
-    def _write(self, page: Page) -> Work[None]:
+    def _write(self, page: MetricsPage) -> Work[None]:
         broker = self._broker
         self._of_process.write(page)
         yield

@@ -10,7 +10,7 @@ from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto import errors as kafka_errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.state_machine import BatchTooLargeError
-from klamm.registry.call import Call, split_context
+from klamm.registry.call import RegistryCall, split_context
 from klamm.registry.errors import (
     FORWARDING_FAILED,
     INVALID_SCHEMA,
@@ -60,7 +60,7 @@ class RegistryApi:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._routes: Routes[Callable[[Operations, Call], Result]] = Routes()
+        self._routes: Routes[Callable[[Operations, RegistryCall], Result]] = Routes()
         for method, template, operation in OPERATIONS:
             self._routes.add(method, template, operation)
 
@@ -102,7 +102,7 @@ class RegistryApi:
         operation, names, parameters = route.handler, route.names, request.parameters()
 
         def command(operations: Operations, now_ms: int) -> Result:
-            return operation(operations, Call(names, parameters, request.body, context, now_ms))
+            return operation(operations, RegistryCall(names, parameters, request.body, context, now_ms))
 
         body_bytes, reads_all = len(request.body), operation in READING_ALL
         parses = operation in PARSING or bool(parameters.get("format"))

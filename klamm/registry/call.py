@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from klamm.registry.errors import RegistryError
 from klamm.registry.request_body import read_object
 from klamm.registry.stored_schema import Json
-from klamm.registry.subjects import ANY_CONTEXT, DEFAULT_CONTEXT, context_scope, join_subject, normal_subject
+from klamm.schemas.subjects import ANY_CONTEXT, DEFAULT_CONTEXT, context_scope, join_subject, normal_subject
 
 _CONTEXT_PATH = "/contexts/"
 
 
-class Call:
+class RegistryCall:
     """One request to the Schema Registry.
 
     `context` comes from the path prefix `/contexts/.NAME`, or is the default one.

@@ -19,7 +19,7 @@ from klamm.registry.records import (
     schema_tombstone,
 )
 from klamm.registry.scopes import check_writable
-from klamm.registry.subjects import context_of, context_scope
+from klamm.schemas.subjects import context_of, context_scope
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 from klamm.log.state_machine import Decision
 from klamm.registry import associations, deletion, queries, scopes
 from klamm.registry.avro_tags import with_tags
-from klamm.registry.call import Call
+from klamm.registry.call import RegistryCall
 from klamm.registry.errors import INVALID_SCHEMA, RegistryError, invalid_schema, schema_not_found, version_not_found
 from klamm.registry.records import RegistryRecord
 from klamm.registry.registration import Registration
@@ -16,9 +16,9 @@ from klamm.registry.request_body import read_config, read_draft
 from klamm.registry.schema_parser import SchemaParser
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import KINDS, Json, StoredSchema
-from klamm.registry.subjects import DEFAULT_CONTEXT, split_subject
 from klamm.schemas.json_text import compact_json
 from klamm.schemas.parsed import InvalidSchemaError, is_descriptor
+from klamm.schemas.subjects import DEFAULT_CONTEXT, split_subject
 
 CONFLUENT_RELEASE: Final = "8.3.1"
 """The Confluent release that this registry imitates, and reports to clients."""
@@ -43,13 +43,13 @@ class Operations:
 
     # --- subjects
 
-    def subjects(self, call: Call) -> Result:
+    def subjects(self, call: RegistryCall) -> Result:
         names = queries.subjects(
             self._state, call.prefix, deleted=call.flag("deleted"), only_deleted=call.flag("deletedOnly")
         )
         return Decision(call.page([*names]))
 
-    def versions(self, call: Call) -> Result:
+    def versions(self, call: RegistryCall) -> Result:
         numbers = queries.versions(
             self._state,
             self._subject(call),
@@ -59,28 +59,28 @@ class Operations:
         )
         return Decision(call.page([*numbers]))
 
-    def version(self, call: Call) -> Result:
+    def version(self, call: RegistryCall) -> Result:
         return Decision(self._formatted(self._version(call), call))
 
-    def version_text(self, call: Call) -> Result:
+    def version_text(self, call: RegistryCall) -> Result:
         return Decision(RawText(self._text(self._version(call), call)))
 
-    def _version(self, call: Call) -> StoredSchema:
+    def _version(self, call: RegistryCall) -> StoredSchema:
         version = queries.version_number(call.path["version"])
         return queries.schema_version(self._state, self._subject(call), version, deleted=call.flag("deleted"))
 
-    def version_with_metadata(self, call: Call) -> Result:
+    def version_with_metadata(self, call: RegistryCall) -> Result:
         wanted = {call.text("key"): call.text("value")} if call.text("key") and call.text("value") else {}
         subject = self._subject(call)
         schema = queries.schema_with_metadata(self._state, subject, wanted, deleted=call.flag("deleted"))
         return Decision(self._formatted(schema, call))
 
-    def referenced_by(self, call: Call) -> Result:
+    def referenced_by(self, call: RegistryCall) -> Result:
         version = queries.version_number(call.path["version"])
         subject, deleted = self._subject(call), call.flag("deleted")
         return Decision(call.page([*queries.referencing_ids(self._state, subject, version, deleted=deleted)]))
 
-    def register(self, call: Call) -> Result:
+    def register(self, call: RegistryCall) -> Result:
         draft, subject = read_draft(call.body()), self._subject(call)
         decision = self._registration.register(subject, draft, call.now_ms, is_normal=call.flag("normalize"))
         if draft.content.kind == "PROTOBUF" and is_descriptor(draft.content.text):
@@ -89,33 +89,33 @@ class Operations:
             return decision.map(lambda response: {**response, "schema": draft.content.text})
         return decision
 
-    def look_up(self, call: Call) -> Result:
+    def look_up(self, call: RegistryCall) -> Result:
         content, subject = read_draft(call.body()).content, self._subject(call)
         normal, deleted = call.flag("normalize"), call.flag("deleted")
         schema, response = self._registration.look_up(subject, content, is_normal=normal, deleted=deleted)
         return Decision({**response, "schema": self._text(schema, call)})
 
-    def tag(self, call: Call) -> Result:
+    def tag(self, call: RegistryCall) -> Result:
         stored = queries.schema_version(
             self._state, self._subject(call), queries.version_number(call.path["version"]), deleted=False
         )
         draft = with_tags(stored, self._state.latest(stored.subject), call.body())
         return self._registration.register(stored.subject, draft, call.now_ms)
 
-    def delete_subject(self, call: Call) -> Result:
+    def delete_subject(self, call: RegistryCall) -> Result:
         permanent = call.flag("permanent")
         return deletion.delete_subject(self._state, self._subject(call), call.now_ms, permanent=permanent)
 
-    def delete_version(self, call: Call) -> Result:
+    def delete_version(self, call: RegistryCall) -> Result:
         version, permanent = queries.version_number(call.path["version"]), call.flag("permanent")
         return deletion.delete_version(self._state, self._subject(call), version, call.now_ms, permanent=permanent)
 
-    def _subject(self, call: Call) -> str:
+    def _subject(self, call: RegistryCall) -> str:
         return scopes.actual_subject(self._state, call.subject)
 
     # --- compatibility
 
-    def test_version(self, call: Call) -> Result:
+    def test_version(self, call: RegistryCall) -> Result:
         version, subject = queries.version_number(call.path["version"]), self._subject(call)
         if version == queries.LATEST and not self._state.versions(subject):
             return self._test(call, subject, [])
@@ -124,11 +124,11 @@ class Operations:
             raise version_not_found(version)
         return self._test(call, subject, [schema])
 
-    def test_all(self, call: Call) -> Result:
+    def test_all(self, call: RegistryCall) -> Result:
         subject = self._subject(call)
         return self._test(call, subject, self._state.versions(subject))
 
-    def _test(self, call: Call, subject: str, earlier: list[StoredSchema]) -> Result:
+    def _test(self, call: RegistryCall, subject: str, earlier: list[StoredSchema]) -> Result:
         draft, is_verbose = read_draft(call.body()), call.flag("verbose")
         try:
             problems = self._registration.test(subject, draft, earlier, is_normal=call.flag("normalize"))
@@ -143,7 +143,7 @@ class Operations:
 
     # --- schemas
 
-    def schemas(self, call: Call) -> Result:
+    def schemas(self, call: RegistryCall) -> Result:
         matches = queries.schemas(
             self._state, call.prefix, deleted=call.flag("deleted"), only_latest=call.flag("latestOnly")
         )
@@ -152,17 +152,17 @@ class Operations:
         rows = [schema.to_json() for schema in call.page([*matches]) if isinstance(schema, StoredSchema)]
         return Decision(RawText(compact_json(rows)))  # can be many megabytes, so encode it here, off the event loop
 
-    def schema(self, call: Call) -> Result:
+    def schema(self, call: RegistryCall) -> Result:
         response = self._formatted(self._with_id(call), call)
         del response["id"]
         if call.flag("fetchMaxId"):
             response["maxId"] = self._state.highest_id(call.context)
         return Decision(response)
 
-    def schema_text(self, call: Call) -> Result:
+    def schema_text(self, call: RegistryCall) -> Result:
         return Decision(RawText(self._text(self._with_id(call), call)))
 
-    def _with_id(self, call: Call) -> StoredSchema:
+    def _with_id(self, call: RegistryCall) -> StoredSchema:
         """Return the schema with the requested id. A reserved id still resolves, as serializers keep using it."""
         state = self._state
         schema = queries.schema_with_id(state, call.id, call.wanted_subject)
@@ -171,31 +171,31 @@ class Operations:
             raise schema_not_found(call.id)
         return schema
 
-    def schema_subjects(self, call: Call) -> Result:
+    def schema_subjects(self, call: RegistryCall) -> Result:
         return Decision(call.page([schema.subject for schema in self._with_schema(call)]))
 
-    def schema_versions(self, call: Call) -> Result:
+    def schema_versions(self, call: RegistryCall) -> Result:
         rows = [{"subject": schema.subject, "version": schema.version} for schema in self._with_schema(call)]
         return Decision(call.page([*rows]))
 
-    def _with_schema(self, call: Call) -> list[StoredSchema]:
+    def _with_schema(self, call: RegistryCall) -> list[StoredSchema]:
         return queries.versions_with_schema(self._state, call.id, call.wanted_subject, deleted=call.flag("deleted"))
 
-    def schema_of_guid(self, call: Call) -> Result:
+    def schema_of_guid(self, call: RegistryCall) -> Result:
         response = self._formatted(queries.schema_with_guid(self._state, call.path["guid"])[0][1], call)
         return Decision({name: value for name, value in response.items() if name not in ("subject", "version", "id")})
 
-    def ids_of_guid(self, call: Call) -> Result:
+    def ids_of_guid(self, call: RegistryCall) -> Result:
         matches = queries.schema_with_guid(self._state, call.path["guid"])
         return Decision([{"context": context, "id": schema.id} for context, schema in matches])
 
-    def types(self, call: Call) -> Result:
+    def types(self, call: RegistryCall) -> Result:
         return Decision(KINDS)
 
-    def _formatted(self, schema: StoredSchema, call: Call) -> Json:
+    def _formatted(self, schema: StoredSchema, call: RegistryCall) -> Json:
         return {**schema.to_json(), "schema": self._text(schema, call)}
 
-    def _text(self, schema: StoredSchema, call: Call) -> str:
+    def _text(self, schema: StoredSchema, call: RegistryCall) -> str:
         form = call.text("format")
         if not form:
             return schema.content.text
@@ -206,45 +206,45 @@ class Operations:
 
     # --- configurations, modes, contexts
 
-    def config(self, call: Call) -> Result:
+    def config(self, call: RegistryCall) -> Result:
         return Decision(scopes.get_config(self._state, call.scope, or_default=call.flag("defaultToGlobal")))
 
-    def update_config(self, call: Call) -> Result:
+    def update_config(self, call: RegistryCall) -> Result:
         return scopes.update_config(self._state, call.scope, read_config(call.body()), call.now_ms)
 
-    def delete_config(self, call: Call) -> Result:
+    def delete_config(self, call: RegistryCall) -> Result:
         return scopes.delete_config(self._state, call.scope, call.now_ms)
 
-    def mode(self, call: Call) -> Result:
+    def mode(self, call: RegistryCall) -> Result:
         return Decision(scopes.get_mode(self._state, call.scope, or_default=call.flag("defaultToGlobal")))
 
-    def update_mode(self, call: Call) -> Result:
+    def update_mode(self, call: RegistryCall) -> Result:
         mode, is_forced = call.body().get("mode"), call.flag("force")
         return scopes.update_mode(self._state, call.scope, mode, call.now_ms, is_forced=is_forced)
 
-    def delete_mode(self, call: Call) -> Result:
+    def delete_mode(self, call: RegistryCall) -> Result:
         return scopes.delete_mode(self._state, call.scope, call.now_ms)
 
-    def contexts(self, call: Call) -> Result:
+    def contexts(self, call: RegistryCall) -> Result:
         names = sorted({DEFAULT_CONTEXT, *self._state.contexts})
         return Decision(call.page([name for name in names if name.startswith(call.text("contextPrefix"))]))
 
-    def delete_context(self, call: Call) -> Result:
+    def delete_context(self, call: RegistryCall) -> Result:
         name = call.path["context"]
         return deletion.delete_context(self._state, name if name.startswith(".") else f".{name}", call.now_ms)
 
     # --- associations
 
-    def associations(self, call: Call) -> Result:
+    def associations(self, call: RegistryCall) -> Result:
         return Decision(call.page([*associations.find(self._state, self._association(call))]))
 
-    def associate(self, call: Call) -> Result:
+    def associate(self, call: RegistryCall) -> Result:
         return associations.associate(self._state, call.body(), call.now_ms)
 
-    def dissociate(self, call: Call) -> Result:
+    def dissociate(self, call: RegistryCall) -> Result:
         return associations.dissociate(self._state, self._association(call), call.now_ms)
 
-    def _association(self, call: Call) -> Json:
+    def _association(self, call: RegistryCall) -> Json:
         """Build the association filter from the path and the query parameters."""
         wanted: Json = {name: call.text(name) for name in ("resourceType", "associationType", "lifecycle")}
         if "subject" in call.path:
@@ -255,17 +255,17 @@ class Operations:
 
     # --- the server
 
-    def nothing(self, call: Call) -> Result:
+    def nothing(self, call: RegistryCall) -> Result:
         return Decision({})
 
-    def release(self, call: Call) -> Result:
+    def release(self, call: RegistryCall) -> Result:
         return Decision({"version": CONFLUENT_RELEASE, "commitId": f"v{CONFLUENT_RELEASE}"})
 
-    def cluster(self, call: Call) -> Result:
+    def cluster(self, call: RegistryCall) -> Result:
         clusters = {"kafka-cluster": self._cluster_id, "schema-registry-cluster": "schema-registry"}
         return Decision({"scope": {"path": [], "clusters": clusters}, "id": ""})
 
-    def deployment(self, call: Call) -> Result:
+    def deployment(self, call: RegistryCall) -> Result:
         return Decision({"attributes": []})
 
 
@@ -273,7 +273,7 @@ _VERSION: Final = "/subjects/{subject}/versions/{version}"
 _COMPATIBILITY: Final = "/compatibility/subjects/{subject}/versions"
 _RESOURCE: Final = "/associations/resources/{resource}"
 
-OPERATIONS: Final[tuple[tuple[str, str, Callable[[Operations, Call], Result]], ...]] = (
+OPERATIONS: Final[tuple[tuple[str, str, Callable[[Operations, RegistryCall], Result]], ...]] = (
     ("GET", "/", Operations.nothing),
     ("POST", "/", Operations.nothing),
     ("GET", "/subjects", Operations.subjects),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, schema_not_found, subject_not_found, version_not_found
-from klamm.registry.subjects import DEFAULT_CONTEXT, join_subject, matches_prefix, split_subject
+from klamm.schemas.subjects import DEFAULT_CONTEXT, join_subject, matches_prefix, split_subject
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

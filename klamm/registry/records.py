@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from klamm.kproto.records import Record
 from klamm.registry.stored_schema import Json, Reference, SchemaContent, StoredSchema
-from klamm.registry.subjects import normal_subject
 from klamm.schemas.json_text import compact_json
+from klamm.schemas.subjects import normal_subject
 from klamm.tuples import NamedTuple
 
 TOPIC: Final = "_schemas"

@@ -15,9 +15,9 @@ from klamm.registry.records import RegistryRecord, context_record, schema_record
 from klamm.registry.schema_parser import SchemaParser, check_kind, described
 from klamm.registry.scopes import IMPORT, check_mode, config_for, mode_for
 from klamm.registry.stored_schema import METADATA_PARTS, Json, Reference, SchemaContent, StoredSchema, subject_of
-from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
 from klamm.schemas.json_text import miscased
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema
+from klamm.schemas.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

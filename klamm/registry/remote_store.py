@@ -46,7 +46,7 @@ _KEPT_MS: Final = 600_000.0
 """A cached state that is older than this is reloaded, because compaction may have removed tombstones since."""
 
 
-class _Copy:
+class _StateCopy:
     """A local copy of the registry's state, up to `offset` in the topic."""
 
     def __init__(self, topic_id: bytes, cluster_id: str) -> None:
@@ -71,7 +71,7 @@ class RemoteStore:
         self._broker, self._leader_epoch = broker, leader_epoch
         self._client = ClusterClient(broker, _CLIENT_ID, _REQUEST_MS)
         self._steps = Scope(broker.runtime.steps)
-        self._copy: _Copy | None = None
+        self._copy: _StateCopy | None = None
         self._queue: deque[_Queued] = deque()
         """The pending commands. The first one is executing."""
 
@@ -147,7 +147,7 @@ class RemoteStore:
         yield from self._read(errors.NOT_LEADER_OR_FOLLOWER, stored)
         return _has_all(stored, own)
 
-    def _read(self, code: int, applied: list[Record] | None = None) -> Work[_Copy]:
+    def _read(self, code: int, applied: list[Record] | None = None) -> Work[_StateCopy]:
         """Apply all committed records, and add the new ones to `applied`.
 
         Raises KafkaError. Its code is `code` if the leader is unreachable or has changed.
@@ -159,7 +159,7 @@ class RemoteStore:
             if topic is None:
                 raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
             if copy is None or copy.topic_id != topic.topic_id or copy.offset > end or now_ms > copy.used_ms + _KEPT_MS:
-                copy = self._copy = _Copy(topic.topic_id, broker.cluster_id)
+                copy = self._copy = _StateCopy(topic.topic_id, broker.cluster_id)
             copy.used_ms = now_ms
             reader = Reader({_PARTITION: max(start, copy.offset)}, {_PARTITION: end})
             while not reader.is_done:

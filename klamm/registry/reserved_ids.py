@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.registry.stored_schema import subject_of
-from klamm.registry.subjects import context_of
+from klamm.schemas.subjects import context_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

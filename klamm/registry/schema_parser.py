@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.registry.errors import RegistryError, invalid_schema
 from klamm.registry.stored_schema import KINDS, SchemaContent, StoredSchema, subject_of
-from klamm.registry.subjects import context_of, split_subject
 from klamm.schemas.kinds import parse
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
+from klamm.schemas.subjects import context_of, split_subject
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

@@ -57,7 +57,7 @@ class _Waiting(NamedTuple):
     reply: Reply[Any]
 
 
-class _Led:
+class _LeaderState:
     """The state that is loaded from the `_schemas` partition, valid while this node is its leader."""
 
     def __init__(self, partition: CoordinatorPartition, cluster_id: str, reserved: ReservedIds) -> None:
@@ -79,7 +79,7 @@ class SchemaStore:
     def __init__(self, runtime: Runtime, cluster_id: str = "") -> None:
         self._runtime, self._clock, self._cluster_id = runtime, runtime.clock, cluster_id
         self._lane = Lane(runtime.steps)
-        self._led: _Led | None = None
+        self._led: _LeaderState | None = None
         self._waiting: deque[_Waiting] = deque()
         self._is_deciding = False
         self._retry: Timer | None = None
@@ -101,7 +101,7 @@ class SchemaStore:
         return None if self._led is None or self._led.is_loading else self._led.state.used_ids()
 
     def on_leadership(self, partition: CoordinatorPartition) -> None:
-        self._led = _Led(partition, self._cluster_id, self.reserved_ids)
+        self._led = _LeaderState(partition, self._cluster_id, self.reserved_ids)
         self._lane.do(self._load(self._led))
 
     def on_resigned(self) -> None:
@@ -142,7 +142,7 @@ class SchemaStore:
         self._continue()
         return waiting.reply
 
-    def _is_behind(self, led: _Led) -> bool:
+    def _is_behind(self, led: _LeaderState) -> bool:
         return led.is_loading or led.log.has_unread_records()
 
     def _expire(self, waiting: _Waiting) -> None:
@@ -167,7 +167,7 @@ class SchemaStore:
                 now_ms = self._runtime.kafka_clock.time_ms()
                 self._finish(waiting, led, partial(waiting.command, led.operations, now_ms))
 
-    def _decide(self, waiting: _Waiting, led: _Led) -> None:
+    def _decide(self, waiting: _Waiting, led: _LeaderState) -> None:
         """Run a slow command on the worker thread, then append its records on the event loop."""
         now_ms = self._runtime.kafka_clock.time_ms()
         self._is_deciding = True
@@ -186,7 +186,7 @@ class SchemaStore:
 
         self._runtime.in_thread(lambda: waiting.command(led.operations, now_ms), "registry").then(decided)
 
-    def _finish(self, waiting: _Waiting, led: _Led, decide: Callable[[], Result]) -> None:
+    def _finish(self, waiting: _Waiting, led: _LeaderState, decide: Callable[[], Result]) -> None:
         assert led.driver is not None
         try:
             result = led.driver.execute(decide)
@@ -198,7 +198,7 @@ class SchemaStore:
         else:
             waiting.reply.resolve(result)
 
-    def _load(self, led: _Led) -> Iterator[None]:
+    def _load(self, led: _LeaderState) -> Iterator[None]:
         loading = led.log.load(led.state)
         while led is self._led:
             try:
@@ -213,11 +213,11 @@ class SchemaStore:
                 log.error("cannot load _schemas, the Schema Registry is not available; retrying: %s", error)
                 if led.driver is not None:
                     self.on_resigned()
-                    led = self._led = _Led(led.partition, self._cluster_id, self.reserved_ids)
+                    led = self._led = _LeaderState(led.partition, self._cluster_id, self.reserved_ids)
                 self._retry = self._clock.call_later(_RETRY_MS, partial(self._reload, led))
                 return
             yield
 
-    def _reload(self, led: _Led) -> None:
+    def _reload(self, led: _LeaderState) -> None:
         if led is self._led:
             self.on_leadership(led.partition)

@@ -9,7 +9,7 @@ from klamm.log.state_machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, not_permitted, subject_not_found
 from klamm.registry.records import RegistryRecord, clear_subject_record, config_record, mode_record
-from klamm.registry.subjects import GLOBAL_CONTEXT, context_of, context_scope, split_subject
+from klamm.schemas.subjects import GLOBAL_CONTEXT, context_of, context_scope, split_subject
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
-_FAILURES_OF_A_START: Final = 5
+_EXPECTED_STARTUP_FAILURES: Final = 5
 """This many failures to create the topic are normal at startup, while other brokers have not registered yet."""
 _RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
@@ -238,7 +238,7 @@ class RegistryService(HttpService):
             return
         if reason:
             self._failures += 1
-            level = logging.WARNING if self._failures > _FAILURES_OF_A_START else logging.INFO
+            level = logging.WARNING if self._failures > _EXPECTED_STARTUP_FAILURES else logging.INFO
             log.log(level, "cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
         # Check again even after a success, because the topic may have changed in the meantime.
         self._retry = self._broker.clock.call_later(_RETRY_MS if reason else _RECHECK_MS, self._prepare_topic)

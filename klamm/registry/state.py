@@ -12,7 +12,7 @@ from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.registry.records import RegistryRecord, checked_metadata, scope_of, stored_schema
 from klamm.registry.reserved_ids import ReservedIds
 from klamm.registry.stored_schema import KINDS, Json, Reference, SchemaContent, StoredSchema, subject_of
-from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, normal_subject
+from klamm.schemas.subjects import DEFAULT_CONTEXT, context_of, normal_subject
 
 log = logging.getLogger(__name__)
 

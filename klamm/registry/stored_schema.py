@@ -8,7 +8,7 @@ from hashlib import md5
 from typing import Any, Final
 from uuid import UUID
 
-from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
+from klamm.schemas.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
 from klamm.tuples import NamedTuple
 
 Json = dict[str, Any]

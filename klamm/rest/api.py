@@ -11,7 +11,7 @@ from klamm.http.message import Response
 from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto.errors import KafkaError
 from klamm.rest import reading, v2, v3_acls, v3_configs, v3_groups, v3_records, v3_topics
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError, from_kafka
 from klamm.schemas.json_text import compact_json
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
 
-Operation = Callable[[Call], "Work[Any]"]
+Operation = Callable[[RestCall], "Work[Any]"]
 """A route's handler. It returns a JSON value, a (status, JSON value) pair, or a complete `Response`."""
 
 _JSON: Final = "application/json"
@@ -103,7 +103,7 @@ class RestApi:
             return _failed(RestError(405, message), content_type)._replace(
                 headers=[("Allow", allowed.replace("GET", "GET, HEAD"))]
             )
-        call = Call(request, route.names, self._cluster.for_user(request), self._schemas)
+        call = RestCall(request, route.names, self._cluster.for_user(request), self._schemas)
         return self._steps.begin(_respond(route.handler, call, content_type))
 
 
@@ -112,7 +112,7 @@ def _wants_json(request: Request) -> bool:
     return _JSON in request.headers.get("accept", "").lower()
 
 
-def _respond(operation: Operation, call: Call, content_type: str) -> Work[Response]:
+def _respond(operation: Operation, call: RestCall, content_type: str) -> Work[Response]:
     try:
         result = yield from operation(call)
     except RestError as error:

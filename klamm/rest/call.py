@@ -30,7 +30,7 @@ R = TypeVar("R")
 _CREATION_ATTEMPTS: Final = 3
 
 
-class Call:
+class RestCall:
     """One request to the REST API. `path` maps the route's placeholders, such as `topic`, to their values."""
 
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:

@@ -12,7 +12,7 @@ from klamm.client.offsets import LATEST, Position, find_positions, list_offsets
 from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.schemas.exact_json import is_json, json_bytes, without_spaces, write_exact
@@ -34,7 +34,7 @@ _FORMATS: Final = (*_DECODING, "string", "binary")
 _WAIT_MS: Final = 500
 
 
-class Query(NamedTuple):
+class ReadQuery(NamedTuple):
     """The parsed query parameters. `limit` and `timeout_ms` are None if there is no limit."""
 
     start: Position
@@ -45,7 +45,7 @@ class Query(NamedTuple):
     form: str
 
 
-def respond(steps: Scope, call: Call) -> Work[Response]:
+def respond(steps: Scope, call: RestCall) -> Work[Response]:
     """Start streaming records. Raises RestError or KafkaError for an invalid request, before anything is sent."""
     topic = call.topic()
     query = _query(call, topic)
@@ -63,7 +63,7 @@ def respond(steps: Scope, call: Call) -> Work[Response]:
     return Response(200, content_type=MEDIA_TYPE, stream=begin)
 
 
-def _stream(call: Call, query: Query, reader: Reader, body: StreamedBody) -> Work[None]:
+def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody) -> Work[None]:
     cluster = call.cluster.with_own_connections() if query.follows else call.cluster
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
@@ -130,7 +130,7 @@ def _shown(data: bytes | None, form: str) -> str:
     return without_spaces(text) if form != "string" and is_json(text) else write_exact(text)
 
 
-def _query(call: Call, topic: TopicImage) -> Query:
+def _query(call: RestCall, topic: TopicImage) -> ReadQuery:
     """Parse the query parameters. Raises RestError if they are invalid."""
     parameters = {name.strip().lower(): value.strip() for name, value in call.parameters.items()}
     for name in parameters:
@@ -152,7 +152,7 @@ def _query(call: Call, topic: TopicImage) -> Query:
         _number(parameters[name], name) if parameters.get(name) else None for name in ("limit", "timeout_ms")
     )
     start = _start(parameters.get("from") or "earliest")
-    return Query(start, partitions, follows in ("", "1", "true"), limit, timeout_ms, form)
+    return ReadQuery(start, partitions, follows in ("", "1", "true"), limit, timeout_ms, form)
 
 
 def _start(text: str) -> Position:

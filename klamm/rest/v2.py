@@ -9,7 +9,7 @@ from klamm.client.offsets import EARLIEST, LATEST, list_offsets
 from klamm.client.producing import Appended, NewRecord
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import (
     KEY_SCHEMA_MISSING,
     VALUE_SCHEMA_MISSING,
@@ -43,12 +43,12 @@ _RECORD_FIELDS: Final = frozenset({"key", "value", "partition"})
 _BODY_FIELDS: Final = frozenset({"records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"})
 
 
-def topics(call: Call) -> Work[list[str]]:
+def topics(call: RestCall) -> Work[list[str]]:
     yield
     return sorted(call.cluster.image.topics.by_name)
 
 
-def topic(call: Call) -> Work[Json]:
+def topic(call: RestCall) -> Work[Json]:
     topic_image = call.topic()
     configs = yield from call.configs(topic_image.name)
     return {
@@ -58,19 +58,19 @@ def topic(call: Call) -> Work[Json]:
     }
 
 
-def partitions(call: Call) -> Work[list[Json]]:
+def partitions(call: RestCall) -> Work[list[Json]]:
     yield
     registrations = call.topic().partitions
     return [_partition(index, registrations[index]) for index in sorted(registrations)]
 
 
-def partition(call: Call) -> Work[Json]:
+def partition(call: RestCall) -> Work[Json]:
     yield
     index = call.number("partition")
     return _partition(index, _registration(call, index))
 
 
-def _registration(call: Call, index: int) -> PartitionRegistration:
+def _registration(call: RestCall, index: int) -> PartitionRegistration:
     registration = call.topic().partitions.get(index)
     if registration is None:
         raise partition_not_found()
@@ -85,7 +85,7 @@ def _partition(index: int, registration: PartitionRegistration) -> Json:
     return {"partition": index, "leader": registration.leader, "replicas": replicas}
 
 
-def offsets(call: Call) -> Work[Json]:
+def offsets(call: RestCall) -> Work[Json]:
     key = call.topic().name, call.number("partition")
     _registration(call, key[1])
     first = yield from call.cluster.run(list_offsets([key], EARLIEST))
@@ -93,12 +93,12 @@ def offsets(call: Call) -> Work[Json]:
     return {"beginning_offset": first[key].offset, "end_offset": last[key].offset}
 
 
-def brokers(call: Call) -> Work[Json]:
+def brokers(call: RestCall) -> Work[Json]:
     yield
     return {"brokers": call.cluster.image.cluster.unfenced}
 
 
-def append(call: Call) -> Work[Json]:
+def append(call: RestCall) -> Work[Json]:
     """Append records to a topic, or to the partition in the path."""
     form = _FORMATS.get(call.body_type)
     if form is None:

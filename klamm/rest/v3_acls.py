@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from klamm.client import acls as operations
 from klamm.client.acls import ANY, OPERATIONS, PATTERN_TYPES, PERMISSIONS, RESOURCE_TYPES, Acl
 from klamm.http.message import Response
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links, rows_of
 from klamm.rest.values import Json
@@ -28,13 +28,13 @@ _CHOICES: Final = {
 }
 
 
-def search(call: Call) -> Work[Json]:
+def search(call: RestCall) -> Work[Json]:
     links, acl = Links(call), _parse(call.parameters, ())
     rows = yield from rows_of((yield from call.cluster.run(operations.list_acls([acl]))), lambda one: _row(links, one))
     return {"kind": "KafkaAclList", "metadata": {"self": _url(links, acl), "next": None}, "data": rows}
 
 
-def create(call: Call) -> Work[Response]:
+def create(call: RestCall) -> Work[Response]:
     links, acl = Links(call), _parse((yield from call.body()), _FIELDS)
     for name, value in zip(_FIELDS, acl, strict=True):
         if name in _CHOICES and value in (ANY, "MATCH"):
@@ -43,7 +43,7 @@ def create(call: Call) -> Work[Response]:
     return Response(201, headers=[("Location", _url(links, acl))])
 
 
-def delete(call: Call) -> Work[Json]:
+def delete(call: RestCall) -> Work[Json]:
     """Delete matching ACLs. As in Confluent's proxy, the enum filters are required, so a bare request
     deletes nothing.
     """

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import configs as operations
 from klamm.client.configs import BROKER, DEFAULT_SOURCE, SOURCES, TOPIC, TOPIC_SOURCE, Setting
 from klamm.http.message import Response
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import BAD_REQUEST, RestError
 from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
 from klamm.rest.values import Json, as_object, optional
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _NO_CONTENT: Final = Response(204)
 
 
-class _Owner(NamedTuple):
+class _ConfigResource(NamedTuple):
     """A config resource: a topic, a broker, or the cluster-wide broker defaults.
 
     `path` is the URL path of its config list. `crn` is the prefix of its configs' resource names.
@@ -34,32 +34,36 @@ class _Owner(NamedTuple):
     fields: Json
 
 
-def _owner(call: Call) -> _Owner:
+def _owner(call: RestCall) -> _ConfigResource:
     """Return the config resource named in the path. Raises RestError if it does not exist."""
     if "topic" in call.path:
         name = existing_topic(call).name
         path, crn = ("topics", name, "configs"), f"/topic={name}/config="
-        return _Owner(TOPIC, name, f"topic {name}", "KafkaTopicConfig", path, crn, {"topic_name": name})
+        return _ConfigResource(TOPIC, name, f"topic {name}", "KafkaTopicConfig", path, crn, {"topic_name": name})
     if "broker" in call.path:
         number = existing_broker(call).broker_id
         path, crn = ("brokers", str(number), "configs"), f"/broker={number}/config="
-        return _Owner(BROKER, str(number), f"broker {number}", "KafkaBrokerConfig", path, crn, {"broker_id": number})
+        return _ConfigResource(
+            BROKER, str(number), f"broker {number}", "KafkaBrokerConfig", path, crn, {"broker_id": number}
+        )
     fields = {"config_type": "BROKER"}
-    return _Owner(BROKER, "", "all brokers", "KafkaClusterConfig", ("broker-configs",), "/broker-config=", fields)
+    return _ConfigResource(
+        BROKER, "", "all brokers", "KafkaClusterConfig", ("broker-configs",), "/broker-config=", fields
+    )
 
 
-def _settings(call: Call, owner: _Owner) -> Work[list[Setting]]:
+def _settings(call: RestCall, owner: _ConfigResource) -> Work[list[Setting]]:
     describing = operations.describe_configs(owner.resource_type, [owner.name], with_synonyms=True)
     return (yield from call.cluster.run(describing)).get(owner.name, [])
 
 
-def configs(call: Call) -> Work[Json]:
+def configs(call: RestCall) -> Work[Json]:
     links, owner = Links(call), _owner(call)
     rows = yield from rows_of((yield from _settings(call, owner)), lambda row: _row(links, owner, row))
     return links.listing(f"{owner.kind}List", owner.path, rows)
 
 
-def config(call: Call) -> Work[Json]:
+def config(call: RestCall) -> Work[Json]:
     links, owner = Links(call), _owner(call)
     for row in (yield from _settings(call, owner)):
         if row.name == call.path["name"]:
@@ -67,7 +71,7 @@ def config(call: Call) -> Work[Json]:
     raise RestError(404, f"Config {call.path['name']} cannot be found for {owner.title}.")
 
 
-def _row(links: Links, owner: _Owner, row: Setting) -> Json:
+def _row(links: Links, owner: _ConfigResource, row: Setting) -> Json:
     source = row.config_source
     fields = {
         **owner.fields,
@@ -90,18 +94,18 @@ def setting_text(value: Any) -> str | None:
     return None if value is None else str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def set_config(call: Call) -> Work[Response]:
+def set_config(call: RestCall) -> Work[Response]:
     body = yield from call.body()
     if "value" not in body:
         raise RestError(400, "Bad Request: value is required")
     return (yield from _alter(call, [(call.path["name"], setting_text(body["value"]))]))
 
 
-def reset_config(call: Call) -> Work[Response]:
+def reset_config(call: RestCall) -> Work[Response]:
     return (yield from _alter(call, [(call.path["name"], None)]))
 
 
-def alter_configs(call: Call) -> Work[Response]:
+def alter_configs(call: RestCall) -> Work[Response]:
     """Alter several configs atomically."""
     body, changes = (yield from call.body()), []
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
@@ -117,7 +121,7 @@ def alter_configs(call: Call) -> Work[Response]:
     return (yield from _alter(call, changes, bool(optional(body, "validate_only", bool, "true or false"))))
 
 
-def _alter(call: Call, changes: list[tuple[str, str | None]], is_checked_only: bool = False) -> Work[Response]:
+def _alter(call: RestCall, changes: list[tuple[str, str | None]], is_checked_only: bool = False) -> Work[Response]:
     Links(call)
     owner = _owner(call)
     altering = operations.alter_configs(owner.resource_type, owner.name, changes, validate_only=is_checked_only)

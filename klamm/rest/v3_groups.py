@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.client.groups import CLASSIC, CONSUMER, Group, Member, describe_group, group_lag, list_groups
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links, rows_of
 from klamm.rest.values import Json
@@ -36,7 +36,7 @@ class Lag(NamedTuple):
     member: Member | None
 
 
-def _group(call: Call) -> Work[Group]:
+def _group(call: RestCall) -> Work[Group]:
     """Describe the group named in the path. Raises RestError if it does not exist."""
     try:
         return (yield from call.cluster.run(describe_group(call.path["group"], _TYPES)))
@@ -46,7 +46,7 @@ def _group(call: Call) -> Work[Group]:
         raise
 
 
-def _lags(call: Call, group: Group) -> Work[list[Lag]]:
+def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
     """Return the lag of each partition that has a committed offset and a known end offset."""
     return [
         Lag(*row.partition, row.committed.offset, row.end, row.member)
@@ -55,7 +55,7 @@ def _lags(call: Call, group: Group) -> Work[list[Lag]]:
     ]
 
 
-def groups(call: Call) -> Work[Json]:
+def groups(call: RestCall) -> Work[Json]:
     links, rows = Links(call), []
     for listed in (yield from call.cluster.run(list_groups())):
         if listed.type not in _TYPES:
@@ -70,7 +70,7 @@ def groups(call: Call) -> Work[Json]:
     return links.listing("KafkaConsumerGroupList", ("consumer-groups",), rows)
 
 
-def group(call: Call) -> Work[Json]:
+def group(call: RestCall) -> Work[Json]:
     links = Links(call)
     return _row(links, (yield from _group(call)))
 
@@ -91,18 +91,18 @@ def _row(links: Links, group: Group) -> Json:
     return links.resource("KafkaConsumerGroup", path, f"/consumer-group={group.group_id}", fields)
 
 
-def consumers(call: Call) -> Work[Json]:
+def consumers(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
     rows = yield from rows_of(described.members, lambda member: _consumer(links, described.group_id, member))
     return links.listing("KafkaConsumerList", ("consumer-groups", described.group_id, "consumers"), rows)
 
 
-def consumer(call: Call) -> Work[Json]:
+def consumer(call: RestCall) -> Work[Json]:
     links = Links(call)
     return _consumer(links, call.path["group"], (yield from _member(call)))
 
 
-def _member(call: Call) -> Work[Member]:
+def _member(call: RestCall) -> Work[Member]:
     """Return the group member named in the path. Raises RestError if it does not exist."""
     for member in (yield from _group(call)).members:
         if member.member_id == call.path["consumer"]:
@@ -122,14 +122,14 @@ def _consumer(links: Links, group_id: str, member: Member) -> Json:
     return links.resource("KafkaConsumer", path, f"/consumer-group={group_id}/consumer={member.member_id}", fields)
 
 
-def assignments(call: Call) -> Work[Json]:
+def assignments(call: RestCall) -> Work[Json]:
     links, group_id, member = Links(call), call.path["group"], (yield from _member(call))
     rows = yield from rows_of(member.partitions, lambda each: _assignment(links, group_id, member.member_id, *each))
     path = ("consumer-groups", group_id, "consumers", member.member_id, "assignments")
     return links.listing("KafkaConsumerAssignmentList", path, rows)
 
 
-def assignment(call: Call) -> Work[Json]:
+def assignment(call: RestCall) -> Work[Json]:
     links, member = Links(call), (yield from _member(call))
     topic, index = call.path["topic"], call.number("partition")
     if (topic, index) not in member.partitions:
@@ -151,13 +151,13 @@ def _assignment(links: Links, group_id: str, member_id: str, topic: str, index: 
     return links.resource("KafkaConsumerAssignment", path, name, fields)
 
 
-def lags(call: Call) -> Work[Json]:
+def lags(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
     rows = yield from rows_of((yield from _lags(call, described)), lambda lag: _lag(links, described.group_id, lag))
     return links.listing("KafkaConsumerLagList", ("consumer-groups", described.group_id, "lags"), rows)
 
 
-def lag(call: Call) -> Work[Json]:
+def lag(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
     wanted = (call.path["topic"], call.number("partition"))
     for row in (yield from _lags(call, described)):
@@ -184,7 +184,7 @@ def _lag(links: Links, group_id: str, lag: Lag) -> Json:
     return links.resource("KafkaConsumerLag", path, name, fields)
 
 
-def lag_summary(call: Call) -> Work[Json]:
+def lag_summary(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
     rows = yield from _lags(call, described)
     if not rows:

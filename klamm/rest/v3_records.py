@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.producing import Appended, NewRecord
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
 from klamm.rest.schema_values import KINDS, SchemaValues
 from klamm.rest.v3_resources import Links
@@ -28,7 +28,7 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_999
 """The end of the year 9999. Later times cannot be formatted."""
 
 
-def append(call: Call) -> Work[Response]:
+def append(call: RestCall) -> Work[Response]:
     """Produce the records in the body.
 
     As in Confluent's proxy, the status is 200 and each result has its own error code.
@@ -68,7 +68,7 @@ def append(call: Call) -> Work[Response]:
     return Response(200, b"".join(lines))
 
 
-def _record(call: Call, values: SchemaValues, body: Json, size: int) -> Work[tuple[NewRecord, Json]]:
+def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work[tuple[NewRecord, Json]]:
     """Parse one record, and return it with the key and value descriptions for its result."""
     check_fields(body, _FIELDS)
     data: dict[str, bytes | None] = {}

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
 
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError
 from klamm.rest.values import Json
 from klamm.runtime.steps import in_parts
@@ -24,7 +24,7 @@ _ROWS_PER_STEP: Final = 100
 class Links:
     """Builds v3 URLs and resource names. The constructor raises RestError if the path names another cluster."""
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: RestCall) -> None:
         self.cluster_id = call.cluster.broker.cluster_id
         wanted = call.path.get("cluster", self.cluster_id)
         if wanted != self.cluster_id:
@@ -55,7 +55,7 @@ def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
     return rows
 
 
-def existing_topic(call: Call) -> TopicImage:
+def existing_topic(call: RestCall) -> TopicImage:
     """Return the topic named in the path.
 
     If it does not exist, raise RestError with v3's code, which differs from v2's.
@@ -66,7 +66,7 @@ def existing_topic(call: Call) -> TopicImage:
     return topic
 
 
-def existing_broker(call: Call) -> BrokerRegistration:
+def existing_broker(call: RestCall) -> BrokerRegistration:
     """Return the broker named in the path. Raises RestError if it does not exist."""
     broker = call.cluster.image.cluster.brokers.get(call.number("broker"))
     if broker is None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import topics as operations
 from klamm.http.message import Response
-from klamm.rest.call import Call
+from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError, partition_not_found
 from klamm.rest.v3_configs import setting_text
 from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _NO_CONTENT: Final = Response(204)
 
 
-def clusters(call: Call) -> Work[Json]:
+def clusters(call: RestCall) -> Work[Json]:
     yield
     links = Links(call)
     return {
@@ -33,12 +33,12 @@ def clusters(call: Call) -> Work[Json]:
     }
 
 
-def cluster(call: Call) -> Work[Json]:
+def cluster(call: RestCall) -> Work[Json]:
     yield
     return _cluster(call, Links(call))
 
 
-def _cluster(call: Call, links: Links) -> Json:
+def _cluster(call: RestCall, links: Links) -> Json:
     controller = call.cluster.broker.metadata.controller_id
     # In this case Kafka's Metadata response also names a broker.
     if controller not in call.cluster.image.cluster.brokers:
@@ -55,7 +55,7 @@ def _cluster(call: Call, links: Links) -> Json:
     return links.resource("KafkaCluster", (), "", fields)
 
 
-def brokers(call: Call) -> Work[Json]:
+def brokers(call: RestCall) -> Work[Json]:
     yield
     links, registrations = Links(call), call.cluster.image.cluster.brokers
     rows = [
@@ -66,7 +66,7 @@ def brokers(call: Call) -> Work[Json]:
     return links.listing("KafkaBrokerList", ("brokers",), rows)
 
 
-def broker(call: Call) -> Work[Json]:
+def broker(call: RestCall) -> Work[Json]:
     yield
     return _broker(Links(call), existing_broker(call))
 
@@ -87,13 +87,13 @@ def _broker(links: Links, registration: BrokerRegistration) -> Json:
 # -- topics
 
 
-def topics(call: Call) -> Work[Json]:
+def topics(call: RestCall) -> Work[Json]:
     links, by_name = Links(call), call.cluster.image.topics.by_name
     rows = yield from rows_of(sorted(by_name), lambda name: _topic(links, by_name[name]))
     return links.listing("KafkaTopicList", ("topics",), rows)
 
 
-def topic(call: Call) -> Work[Json]:
+def topic(call: RestCall) -> Work[Json]:
     yield
     return _topic(Links(call), existing_topic(call))
 
@@ -118,7 +118,7 @@ def _described(links: Links, name: str, partition_count: int, replica_count: int
     return links.resource("KafkaTopic", path, f"/topic={name}", fields)
 
 
-def create_topic(call: Call) -> Work[tuple[int, Json]]:
+def create_topic(call: RestCall) -> Work[tuple[int, Json]]:
     links, body = Links(call), (yield from call.body())
     name = optional(body, "topic_name", str, "a text")
     if not name:
@@ -152,7 +152,7 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
     return rows
 
 
-def update_topic(call: Call) -> Work[Json]:
+def update_topic(call: RestCall) -> Work[Json]:
     """Increase a topic's partition count."""
     links, topic_image = Links(call), existing_topic(call)
     count = optional((yield from call.body()), "partitions_count", int, "a number")
@@ -162,7 +162,7 @@ def update_topic(call: Call) -> Work[Json]:
     return _topic(links, existing_topic(call)) | {"partitions_count": count}
 
 
-def delete_topic(call: Call) -> Work[Response]:
+def delete_topic(call: RestCall) -> Work[Response]:
     Links(call)
     yield from call.cluster.run(operations.delete_topics([existing_topic(call).name]))
     return _NO_CONTENT
@@ -171,7 +171,7 @@ def delete_topic(call: Call) -> Work[Response]:
 # -- partitions
 
 
-def partitions(call: Call) -> Work[Json]:
+def partitions(call: RestCall) -> Work[Json]:
     links, topic_image = Links(call), existing_topic(call)
     indexes = sorted(topic_image.partitions)
     rows = yield from rows_of(
@@ -180,14 +180,14 @@ def partitions(call: Call) -> Work[Json]:
     return links.listing("KafkaPartitionList", ("topics", topic_image.name, "partitions"), rows)
 
 
-def _registration(call: Call) -> tuple[str, int, PartitionRegistration]:
+def _registration(call: RestCall) -> tuple[str, int, PartitionRegistration]:
     topic_image, index = existing_topic(call), call.number("partition")
     if index not in topic_image.partitions:
         raise partition_not_found()
     return topic_image.name, index, topic_image.partitions[index]
 
 
-def partition(call: Call) -> Work[Json]:
+def partition(call: RestCall) -> Work[Json]:
     yield
     return _partition(Links(call), *_registration(call))
 
@@ -207,14 +207,14 @@ def _partition(links: Links, name: str, index: int, registration: PartitionRegis
 # -- replicas
 
 
-def replicas(call: Call) -> Work[Json]:
+def replicas(call: RestCall) -> Work[Json]:
     yield
     links, (name, index, registration) = Links(call), _registration(call)
     rows = [_replica(links, name, index, registration, broker_id) for broker_id in registration.replicas]
     return links.listing("KafkaReplicaList", ("topics", name, "partitions", index, "replicas"), rows)
 
 
-def replica(call: Call) -> Work[Json]:
+def replica(call: RestCall) -> Work[Json]:
     yield
     links, (name, index, registration), broker_id = Links(call), _registration(call), call.number("broker")
     if broker_id not in registration.replicas:
@@ -222,7 +222,7 @@ def replica(call: Call) -> Work[Json]:
     return _replica(links, name, index, registration, broker_id)
 
 
-def broker_replicas(call: Call) -> Work[Json]:
+def broker_replicas(call: RestCall) -> Work[Json]:
     links, broker_id, known = Links(call), existing_broker(call).broker_id, call.cluster.image.topics.by_name
     rows, pace = [], Pace(100)
     for name in sorted(known):
@@ -247,7 +247,7 @@ def _replica(links: Links, name: str, index: int, registration: PartitionRegistr
     return links.resource("KafkaReplica", path, f"/topic={name}/partition={index}/replica={broker_id}", fields)
 
 
-def reassignments(call: Call) -> Work[Json]:
+def reassignments(call: RestCall) -> Work[Json]:
     """List the ongoing reassignments of the topic named in the path, or of all topics."""
     links, name = Links(call), existing_topic(call).name if "topic" in call.path else None
     moving = yield from call.cluster.run(operations.list_reassignments())
@@ -256,7 +256,7 @@ def reassignments(call: Call) -> Work[Json]:
     return links.listing("KafkaReassignmentList", ("topics", name or "-", "partitions", "-", "reassignment"), rows)
 
 
-def reassignment(call: Call) -> Work[Json]:
+def reassignment(call: RestCall) -> Work[Json]:
     links, (name, index, _) = Links(call), _registration(call)
     moving = yield from call.cluster.run(operations.list_reassignments())
     if (name, index) not in moving:

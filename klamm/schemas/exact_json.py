@@ -62,7 +62,7 @@ def refuse_constant(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not valid JSON")
 
 
-def _integer(text: str) -> int | Number:
+def parse_integer(text: str) -> int | Number:
     return Number(text) if text == "-0" or len(text) > _DIGITS_MAX else int(text)
 
 
@@ -75,7 +75,7 @@ def exact_decoder(text: str) -> json.JSONDecoder:
     if len(text) <= _AT_ONCE_MAX:
         return _SHORT
     decoder = json.JSONDecoder(
-        parse_float=Number, parse_int=_integer, parse_constant=refuse_constant, object_hook=lambda tree: tree
+        parse_float=Number, parse_int=parse_integer, parse_constant=refuse_constant, object_hook=lambda tree: tree
     )
     # Other threads only run when the C scanner calls a hook. If a long stretch has no hooks, use the slower Python
     # scanner.
@@ -87,7 +87,7 @@ def exact_decoder(text: str) -> json.JSONDecoder:
     return decoder
 
 
-_SHORT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=refuse_constant)
+_SHORT: Final = json.JSONDecoder(parse_float=Number, parse_int=parse_integer, parse_constant=refuse_constant)
 _CHECKING: Final = json.JSONDecoder(
     parse_float=len, parse_int=len, parse_constant=refuse_constant, object_pairs_hook=_nothing
 )

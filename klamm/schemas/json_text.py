@@ -36,7 +36,7 @@ class ExactFloat(float):
 def read_json(text: str | bytes, *, allows_comments: bool = False, is_exact: bool = False) -> Any:
     """Parse JSON. Raises ValueError if it is invalid, contains NaN or Infinity, or is nested too deeply."""
     # The C parser holds the GIL except during Python callbacks, so long inputs get no-op hooks.
-    hooks: dict[str, Any] = {"object_hook": _same, "parse_int": _integer} if len(text) > _LONG else {}
+    hooks: dict[str, Any] = {"object_hook": _same, "parse_int": _parse_int_hook} if len(text) > _LONG else {}
     try:
         return json.loads(text, parse_constant=refuse_constant, parse_float=ExactFloat if is_exact else None, **hooks)
     except RecursionError:
@@ -51,7 +51,7 @@ def _same(value: Any) -> Any:
     return value
 
 
-def _integer(text: str) -> int:
+def _parse_int_hook(text: str) -> int:
     return int(text)
 
 

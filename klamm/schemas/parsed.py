@@ -20,7 +20,7 @@ class InvalidSchemaError(ValueError):
     """The text is not a valid schema, or one of its references is missing."""
 
 
-class Work:
+class StepCounter:
     """Counts the steps of work that can grow faster than linearly with the schema size."""
 
     def __init__(self) -> None:

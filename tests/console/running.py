@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 from compat.harness.waiting import wait_until_ready
 
 
-class Answer(NamedTuple):
+class ConsoleResponse(NamedTuple):
     status: int
     headers: Mapping[str, str]
     body: bytes
@@ -31,14 +31,14 @@ class Console:
         self.ready = ready
         self.root = ready["console"].split(",")[0].removesuffix("/console/")
 
-    def ask(self, path: str, data: bytes | None = None, method: str | None = None, **headers: str) -> Answer:
+    def ask(self, path: str, data: bytes | None = None, method: str | None = None, **headers: str) -> ConsoleResponse:
         sent = {name.replace("_", "-"): value for name, value in headers.items()}
         request = urllib.request.Request(self.root + path, data, sent, method=method)
         try:
             with urllib.request.urlopen(request, timeout=60) as response:
-                return Answer(response.status, response.headers, response.read())
+                return ConsoleResponse(response.status, response.headers, response.read())
         except urllib.error.HTTPError as error:
-            return Answer(error.code, error.headers, error.read())
+            return ConsoleResponse(error.code, error.headers, error.read())
 
     def get(self, path: str, **parameters: object) -> Any:
         answer = self.ask(f"/api/{path}?{urlencode(parameters)}")

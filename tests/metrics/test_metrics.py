@@ -26,7 +26,7 @@ from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.features import SUPPORTED
-from klamm.metrics.page import Page
+from klamm.metrics.page import MetricsPage
 from klamm.metrics.partition_metrics import PartitionMetrics
 from klamm.runtime.steps import Work
 from tests.loop_watchdog import LoopWatchdog
@@ -106,7 +106,7 @@ async def test_a_broker_that_does_not_respond(served: ServedNode) -> None:
 async def test_an_incomplete_page_is_not_taken_for_a_whole_one(
     served: ServedNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def fail(metrics: PartitionMetrics, page: Page) -> Work[None]:
+    def fail(metrics: PartitionMetrics, page: MetricsPage) -> Work[None]:
         yield
         raise ZeroDivisionError("a fault")
 

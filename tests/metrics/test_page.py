@@ -7,14 +7,14 @@ from math import inf, nan
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from klamm.metrics.page import Page, labels
+from klamm.metrics.page import MetricsPage, labels
 from klamm.metrics.rates import Rates, quantile
 from tests.clock import FakeClock
 
 
 def written(is_open_metrics: bool) -> str:
     pieces: list[bytes] = []
-    page = Page(pieces.append, is_open_metrics=is_open_metrics)
+    page = MetricsPage(pieces.append, is_open_metrics=is_open_metrics)
     page.add(("a_total", "apersec"), "Both", [("", 1.5), (labels(x='q"\\\nä'), inf)])
     page.add("b", "Nothing known", nan)
     page.add("none", "No samples", [])

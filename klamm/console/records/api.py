@@ -12,7 +12,7 @@ from klamm.console.records import export
 from klamm.console.records.deserializers import DECODERS, Decoders, ShownRecord
 from klamm.console.records.producing import base64_or_null
 from klamm.console.records.record_filter import parse_filter
-from klamm.console.records.record_scan import Query, Scan, read_record
+from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
 from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
@@ -36,7 +36,7 @@ _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
 
 
-def query_from(parameters: Parameters, limit: int) -> Query:
+def query_from(parameters: Parameters, limit: int) -> ScanQuery:
     """Build a query from request parameters. Raises ConsoleError if they are invalid.
 
     The parameter `start` is `newest`, `oldest`, `offset:N` or `time:T`.
@@ -50,7 +50,7 @@ def query_from(parameters: Parameters, limit: int) -> Query:
         time_ms = time_of(text)
     elif start not in ("newest", "oldest"):
         raise ConsoleError(400, f"{start!r} is not a start: use newest, oldest, offset:N or time:T")
-    return Query(
+    return ScanQuery(
         parameters.text("topic"),
         parameters.numbers("partitions"),
         start == "newest",
@@ -69,7 +69,7 @@ class Records:
         """Return the matching records as one JSON document."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
-        scan = Scan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
+        scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
         yield from scan.run()
         return {"records": rows, "complete": scan.is_complete}
 
@@ -89,7 +89,7 @@ class Records:
             return None
 
         decoders = self._decoders(parameters)
-        scan = Scan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
+        scan = RecordScan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
         stream.send("done", {"complete": scan.is_complete})
         if not parameters.flag("follow"):
@@ -148,7 +148,7 @@ class Records:
             def found(rows: list[Json]) -> None:
                 body.write(json_bytes(formatted(rows)))
 
-            scan = Scan(cluster, decoders, query, found, progress)
+            scan = RecordScan(cluster, decoders, query, found, progress)
             body.write(head.encode())
             steps.begin(work())
 

@@ -50,7 +50,7 @@ class Producing:
         chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
         topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
-        entered = _Entered(self._schemas.fresh(), parameters, copies)
+        entered = _InputSerializer(self._schemas.fresh(), parameters, copies)
         headers = yield from entered.headers()
         timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
@@ -76,7 +76,7 @@ class Producing:
 
     def encode(self, parameters: Parameters) -> Work[Json]:
         """Return the key, value and headers that `produce` would send, in base64."""
-        entered = _Entered(self._schemas.fresh(), parameters, 1)
+        entered = _InputSerializer(self._schemas.fresh(), parameters, 1)
         headers = yield from entered.headers()
         parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
         for part in PARTS:
@@ -115,7 +115,7 @@ def _example(schemas: Schemas, codec: Codec) -> Work[str]:
         return "{}"
 
 
-class _Entered:
+class _InputSerializer:
     """Serializes the key, value and headers that a user has entered. Methods raise ConsoleError for invalid input."""
 
     def __init__(self, schemas: Schemas, parameters: Parameters, copies: int) -> None:

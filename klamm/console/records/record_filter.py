@@ -33,12 +33,12 @@ _MISSING: Final = object()
 _NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
-Test = Callable[[ShownRecord], bool]
+RecordPredicate = Callable[[ShownRecord], bool]
 
 
-def parse_filter(text: str) -> Test | None:
+def parse_filter(text: str) -> RecordPredicate | None:
     """Compile a filter into a predicate. Returns None for an empty filter; raises ConsoleError for an invalid one."""
-    alternatives: list[list[Test]] = [[]]
+    alternatives: list[list[RecordPredicate]] = [[]]
     position = 0
     while text[position:].strip():
         term = _TERM.match(text, position)
@@ -63,15 +63,15 @@ def parse_filter(text: str) -> Test | None:
     return groups[0] if len(groups) == 1 else lambda record: any(group(record) for group in groups)
 
 
-def _all(tests: list[Test]) -> Test:
+def _all(tests: list[RecordPredicate]) -> RecordPredicate:
     return tests[0] if len(tests) == 1 else lambda record: all(test(record) for test in tests)
 
 
-def _negated(test: Test) -> Test:
+def _negated(test: RecordPredicate) -> RecordPredicate:
     return lambda record: not test(record)
 
 
-def _part_contains(part: int, wanted: str) -> Test:
+def _part_contains(part: int, wanted: str) -> RecordPredicate:
     """Return a case-insensitive substring test for the key or value. Most records are searched without decoding."""
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
     is_ascii = wanted.isascii()
@@ -87,7 +87,7 @@ def _part_contains(part: int, wanted: str) -> Test:
     return test
 
 
-def _header_contains(name: str | None, wanted: str) -> Test:
+def _header_contains(name: str | None, wanted: str) -> RecordPredicate:
     folded = wanted.casefold()
 
     def test(candidate: ShownRecord) -> bool:
@@ -101,7 +101,7 @@ def _header_contains(name: str | None, wanted: str) -> Test:
     return test
 
 
-def _anywhere(wanted: str) -> Test:
+def _anywhere(wanted: str) -> RecordPredicate:
     in_key, in_value, in_header = _part_contains(0, wanted), _part_contains(1, wanted), _header_contains(None, wanted)
     raw, is_ascii = wanted.lower().encode("utf-8", "replace"), wanted.isascii()
 
@@ -114,7 +114,7 @@ def _anywhere(wanted: str) -> Test:
     return test
 
 
-def _field(path: str, op: str, wanted: str) -> Test:
+def _field(path: str, op: str, wanted: str) -> RecordPredicate:
     name = re.split(r"[.\[]", path, maxsplit=1)[0]
     steps = path[len(name) :]
     if name in ("header", "headers"):
@@ -155,7 +155,7 @@ def _at(value: Any, route: list[str]) -> Any:
     return value
 
 
-def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> Test:
+def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> RecordPredicate:
     """Return a test that compares the field selected by `find` with `wanted`.
 
     Numbers are compared exactly, and times chronologically. An Avro date or time can also be compared as its underlying

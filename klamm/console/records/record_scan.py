@@ -19,7 +19,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.records.record_filter import Test
+    from klamm.console.records.record_filter import RecordPredicate
     from klamm.kproto.records import Batch, Record
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
@@ -35,7 +35,7 @@ _FEW_PARTITIONS: Final = 20
 """With more partitions, each one's next timestamp is looked up first, so that most need not be read."""
 
 
-class Query(NamedTuple):
+class ScanQuery(NamedTuple):
     """What to scan. `newest` scans backwards from the end; other scans start at `offset`, `time_ms` or the
     beginning.
     """
@@ -45,7 +45,7 @@ class Query(NamedTuple):
     newest: bool = True
     offset: int | None = None
     time_ms: int | None = None
-    test: Test | None = None
+    test: RecordPredicate | None = None
     limit: int = 100
     is_whole: bool = False
     """Whether to return long values untruncated."""
@@ -62,7 +62,7 @@ class _Lane:
         """A lower bound for the sort keys of the unread records: a timestamp, negated if the newest come first."""
 
 
-class Scan:
+class RecordScan:
     """Executes one query.
 
     `found` is called with result rows, in order. `progress` is called with the number of offsets read and the total; if
@@ -73,7 +73,7 @@ class Scan:
         self,
         cluster: Cluster,
         decoders: Decoders,
-        query: Query,
+        query: ScanQuery,
         found: Callable[[list[Json]], None],
         progress: Callable[[int, int], Reply[None] | None] = lambda done, total: None,
     ) -> None:

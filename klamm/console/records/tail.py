@@ -15,7 +15,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.records.record_filter import Test
+    from klamm.console.records.record_filter import RecordPredicate
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
@@ -29,7 +29,7 @@ _OFFSETS_MAX: Final = 20_000
 _FETCH_BYTES: Final = 512 * 1024
 
 
-class News(NamedTuple):
+class TailUpdate(NamedTuple):
     """The new records of one round. `skipped` counts, by topic, the new records that are not in `rows`."""
 
     rows: list[Json]
@@ -44,7 +44,7 @@ class Tail:
         observer: RequestObserver | None = None,
         *,
         topic: str | None = None,
-        test: Test | None = None,
+        test: RecordPredicate | None = None,
         internal: bool = False,
         decoders: tuple[str, str] = ("auto", "auto"),
     ) -> None:
@@ -57,7 +57,7 @@ class Tail:
         """Set the start offsets, which default to the current end offsets."""
         self._ends = (yield from self._present_ends()) if ends is None else dict(ends)
 
-    def news(self, limit: int) -> Work[News]:
+    def news(self, limit: int) -> Work[TailUpdate]:
         """Return up to `limit` records that have arrived since the last call, oldest first."""
         assert self._ends is not None
         before, self._decoders = self._ends, self._decoders._replace(schemas=self._decoders.schemas.fresh())
@@ -76,7 +76,7 @@ class Tail:
         rows.sort(key=lambda row: (row["timestamp"], row["topic"], row["partition"], row["offset"]))
         for row in rows[:-limit]:
             skipped[row["topic"]] = skipped.get(row["topic"], 0) + 1
-        return News(rows[-limit:], skipped)
+        return TailUpdate(rows[-limit:], skipped)
 
     def _is_wanted(self, name: str) -> bool:
         return name == self._topic if self._topic is not None else self._internal or not is_internal(name)

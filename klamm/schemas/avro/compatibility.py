@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
-from klamm.schemas.parsed import CHANGES_MAX, Work
+from klamm.schemas.parsed import CHANGES_MAX, StepCounter
 from klamm.tuples import NamedTuple
 
 _PROMOTIONS: Final = {
@@ -35,7 +35,7 @@ class _Comparison:
     def __init__(self) -> None:
         self._results: dict[tuple[int, int], list[Difference]] = {}
         self._branches: dict[int, dict[str, list[AvroSchema]]] = {}
-        self._work = Work()
+        self._work = StepCounter()
 
     def compare(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
         self._work.take()

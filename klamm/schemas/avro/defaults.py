@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from klamm.schemas.avro.schema import AvroSchema
-from klamm.schemas.parsed import Work
+from klamm.schemas.parsed import StepCounter
 
 _RANGES: Final = {"int": 1 << 31, "long": 1 << 63}
 
@@ -17,7 +17,7 @@ class Defaults:
     """
 
     def __init__(self) -> None:
-        self._work = Work()
+        self._work = StepCounter()
         self._records: dict[tuple[int, int], bool] = {}
 
     def is_valid(self, schema: AvroSchema, value: Any) -> bool:

@@ -10,7 +10,7 @@ from klamm.schemas.json_schema.keywords import LIMITS, Change, limit_change
 from klamm.schemas.json_schema.matching import matches_all
 from klamm.schemas.json_schema.node import Node
 from klamm.schemas.json_schema.property_patterns import matches
-from klamm.schemas.parsed import CHANGES_MAX, Work
+from klamm.schemas.parsed import CHANGES_MAX, StepCounter
 
 LENIENT: Final = frozenset(
     {
@@ -41,7 +41,7 @@ class Comparison:
         """
         self._breaking: dict[tuple[int, int], tuple[Node, Node, int, list[Change]]] = {}
         """Incompatible pairs, with the length of the path at which they were compared, and their changes."""
-        self._work = Work()
+        self._work = StepCounter()
         self._numbers: dict[Hashable, int] = {}
         self._number_of: dict[int, int] = {}
         """Caches `_number` by the `id()` of a list or object."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.schemas.parsed import CHANGES_MAX
-from klamm.schemas.protobuf.names import Found, Names, joined
+from klamm.schemas.protobuf.names import ResolvedType, TypeResolver, joined
 from klamm.schemas.protobuf.tree import Enum, Field, Message
 from klamm.tuples import NamedTuple
 
@@ -31,7 +31,7 @@ class Change(NamedTuple):
     path: tuple[str, ...]
 
 
-def compare(old: Names, new: Names) -> list[Change]:
+def compare(old: TypeResolver, new: TypeResolver) -> list[Change]:
     """Return the breaking changes from `old` to `new`."""
     packages = old.file.package, new.file.package
     changes = [Change("PACKAGE_CHANGED", ())] if packages[0] != packages[1] else []
@@ -49,7 +49,7 @@ class _Place(NamedTuple):
 
 
 class _Comparison:
-    def __init__(self, old: Names, new: Names) -> None:
+    def __init__(self, old: TypeResolver, new: TypeResolver) -> None:
         self._old, self._new = old, new
         self._imported: dict[tuple[str, str], list[Change]] = {}
 
@@ -123,14 +123,14 @@ class _Comparison:
                 return [Change("FIELD_SCALAR_KIND_CHANGED", path)]
             is_relabelled = before != "bytes" and old.label and new.label and old.label != new.label
             return [Change("FIELD_NUMERIC_LABEL_CHANGED", path)] if is_relabelled else []
-        if before is None or not isinstance(after, Found):
+        if before is None or not isinstance(after, ResolvedType):
             return [Change("FIELD_NAMED_TYPE_CHANGED", path)] if old.type != new.type else []
         if _local_name(before) != _local_name(after):
             return [Change("FIELD_NAMED_TYPE_CHANGED", path)]
         changes = self._imported_message(before, after)
         return changes and [*changes, Change("FIELD_NAMED_TYPE_CHANGED", path)]
 
-    def _imported_message(self, old: Found, new: Found) -> list[Change]:
+    def _imported_message(self, old: ResolvedType, new: ResolvedType) -> list[Change]:
         """Compare two imported messages by content. Messages of the two main files are compared separately."""
         if old.file is new.file or (old.file is self._old.file and new.file is self._new.file):
             return []
@@ -143,7 +143,7 @@ class _Comparison:
         return self._imported[key]
 
 
-def _type(field: Field, names: Names, scope: str) -> str | Found | None:
+def _type(field: Field, names: TypeResolver, scope: str) -> str | ResolvedType | None:
     """Return the encoding group of a scalar or enum field, the resolved message type, or None if the type
     is unknown.
     """
@@ -153,7 +153,7 @@ def _type(field: Field, names: Names, scope: str) -> str | Found | None:
     return _INTEGER if resolved is not None and isinstance(resolved.type, Enum) else resolved
 
 
-def _local_name(resolved: Found) -> str:
+def _local_name(resolved: ResolvedType) -> str:
     return resolved.name.removeprefix(f"{resolved.file.package}.")
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
 
 from klamm.schemas.parsed import InvalidSchemaError
-from klamm.schemas.protobuf.names import Names, joined
+from klamm.schemas.protobuf.names import TypeResolver, joined
 from klamm.schemas.protobuf.options import new_file, write_options
 from klamm.schemas.protobuf.strings import unescaped, without_quotes
 from klamm.schemas.protobuf.tree import SCALARS, Enum, Extend, Field, Message, Range, Service, entry_of
@@ -16,7 +16,7 @@ from klamm.schemas.protobuf.tree import SCALARS, Enum, Extend, Field, Message, R
 _FILE_NAME: Final = "default"
 
 
-def descriptor(names: Names) -> bytes:
+def descriptor(names: TypeResolver) -> bytes:
     """Serialize a file's descriptor like Confluent's registry, with type names as written.
 
     Raises InvalidSchemaError.
@@ -28,7 +28,7 @@ def descriptor(names: Names) -> bytes:
 
 
 class _Writer:
-    def __init__(self, names: Names) -> None:
+    def __init__(self, names: TypeResolver) -> None:
         self._file, self._names = names.file, names
 
     def file(self) -> FileDescriptorProto:

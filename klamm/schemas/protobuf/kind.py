@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from klamm.schemas.parsed import ParsedSchema, Referenced, is_descriptor
 from klamm.schemas.protobuf.comparison import compare, message
-from klamm.schemas.protobuf.names import Names
+from klamm.schemas.protobuf.names import TypeResolver
 from klamm.schemas.protobuf.normal import normal
 from klamm.schemas.protobuf.parser import parse_proto
 from klamm.schemas.protobuf.text import proto_text
@@ -25,12 +25,12 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
     if is_descriptor(text):
         from klamm.schemas.protobuf.descriptor_reader import read_descriptor
 
-        schema = ProtobufSchema(Names(read_descriptor(text), others), text)
+        schema = ProtobufSchema(TypeResolver(read_descriptor(text), others), text)
         if is_new:
             # A descriptor can contain things that are invalid in a .proto file.
-            check(Names(parse_proto(schema.text), others))
+            check(TypeResolver(parse_proto(schema.text), others))
     else:
-        schema = ProtobufSchema(Names(parse_proto(text), others))
+        schema = ProtobufSchema(TypeResolver(parse_proto(text), others))
     if is_new:
         check(schema.names)
     return schema
@@ -39,7 +39,7 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
 class ProtobufSchema:
     """A parsed Protobuf schema. `descriptor` is the base64 descriptor that it was read from, if any."""
 
-    def __init__(self, names: Names, descriptor: str = "") -> None:
+    def __init__(self, names: TypeResolver, descriptor: str = "") -> None:
         self.names, self._descriptor = names, descriptor
 
     @cached_property
@@ -59,7 +59,7 @@ class ProtobufSchema:
         if self._descriptor:
             from klamm.schemas.protobuf.descriptor_reader import read_descriptor
 
-            names = Names(read_descriptor(self._descriptor, is_former=True), names.others)
+            names = TypeResolver(read_descriptor(self._descriptor, is_former=True), names.others)
         return proto_text(normal(names, is_former=True) if is_normal else names.file, is_former=True)
 
     def messages(self) -> dict[tuple[int, ...], Descriptor]:

@@ -11,7 +11,7 @@ from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Typ
 from klamm.tuples import NamedTuple
 
 
-class Found(NamedTuple):
+class ResolvedType(NamedTuple):
     """A resolved type, with its full name and the file that defines it."""
 
     name: str
@@ -42,8 +42,8 @@ def types_of(file: File) -> Iterator[tuple[str, Type]]:
 
 
 @cache
-def built_in_types(prefix: str) -> dict[str, Found]:
-    return {name: resolved for path in PATHS[prefix] for name, resolved in Names(built_in(path), ()).own.items()}
+def built_in_types(prefix: str) -> dict[str, ResolvedType]:
+    return {name: resolved for path in PATHS[prefix] for name, resolved in TypeResolver(built_in(path), ()).own.items()}
 
 
 def _candidates(name: str, scope: str) -> Iterator[str]:
@@ -57,21 +57,21 @@ def _candidates(name: str, scope: str) -> Iterator[str]:
     yield name
 
 
-class Names:
+class TypeResolver:
     """The types that a file can use: its own, those of referenced files, and the built-in ones.
 
     `others` holds the referenced files with their reference names, in dependency order.
     """
 
-    def __init__(self, file: File, others: Sequence[tuple[str, Names]]) -> None:
+    def __init__(self, file: File, others: Sequence[tuple[str, TypeResolver]]) -> None:
         self.file, self.others = file, others
-        self.own = {name: Found(name, item, file) for name, item in types_of(file)}
+        self.own = {name: ResolvedType(name, item, file) for name, item in types_of(file)}
 
     @cached_property
-    def referenced(self) -> dict[str, Found]:
+    def referenced(self) -> dict[str, ResolvedType]:
         return {name: resolved for _, names in self.others for name, resolved in names.own.items()}
 
-    def find(self, name: str, scope: str, *, is_exact: bool = False) -> Found | None:
+    def find(self, name: str, scope: str, *, is_exact: bool = False) -> ResolvedType | None:
         """Resolve a type name from within `scope`, a message or package. Returns None if it is unknown."""
         for candidate in _candidates(name, scope):
             resolved = self.own.get(candidate) or self.referenced.get(candidate)
@@ -106,7 +106,7 @@ class Names:
 
     @cached_property
     def _extensions(self) -> dict[str, Field]:
-        extensions = Names(built_in("confluent/meta.proto"), ()).own_extensions
+        extensions = TypeResolver(built_in("confluent/meta.proto"), ()).own_extensions
         for names in (*(names for _, names in self.others), self):
             extensions.update(names.own_extensions)
         return extensions

@@ -11,7 +11,7 @@ from itertools import groupby
 from typing import Final, TypeVar
 
 from klamm.schemas.protobuf.built_in import PATHS
-from klamm.schemas.protobuf.names import Names, joined
+from klamm.schemas.protobuf.names import TypeResolver, joined
 from klamm.schemas.protobuf.tree import (
     SCALARS,
     Enum,
@@ -36,7 +36,7 @@ _FRACTION: Final = re.compile(r"([-+]?(?:\d+\.\d*|\.\d+|\d+(?=[eEfF]))(?:[eE][-+
 _Numbered = TypeVar("_Numbered", Field, Group)
 
 
-def normal(names: Names, *, is_former: bool = False) -> File:
+def normal(names: TypeResolver, *, is_former: bool = False) -> File:
     """Sort fields by number and options by name, and qualify type names.
 
     For `is_former`, see `ParsedSchema.former_text`.
@@ -45,7 +45,7 @@ def normal(names: Names, *, is_former: bool = False) -> File:
 
 
 class _Form:
-    def __init__(self, names: Names) -> None:
+    def __init__(self, names: TypeResolver) -> None:
         self._names = names
 
     def file(self, file: File) -> File:

@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from klamm.schemas.parsed import InvalidSchemaError
 from klamm.schemas.protobuf.built_in import PATHS
-from klamm.schemas.protobuf.names import Found, Names, built_in_types, joined, top_names
+from klamm.schemas.protobuf.names import ResolvedType, TypeResolver, built_in_types, joined, top_names
 from klamm.schemas.protobuf.strings import unescaped, without_quotes
 from klamm.schemas.protobuf.tree import (
     MAP_KEYS,
@@ -35,7 +35,7 @@ from klamm.schemas.protobuf.tree import (
 _Field: Final = descriptor_pb2.FieldDescriptorProto
 
 
-def messages(names: Names) -> dict[tuple[int, ...], Descriptor]:
+def messages(names: TypeResolver) -> dict[tuple[int, ...], Descriptor]:
     """Return a file's message descriptors, keyed by message indexes. Raises InvalidSchemaError."""
     loader, file = _Loader(names), names.file
     try:
@@ -65,7 +65,7 @@ class _Loader:
     paths.
     """
 
-    def __init__(self, names: Names) -> None:
+    def __init__(self, names: TypeResolver) -> None:
         self.pool = DescriptorPool()
         self.root = names
         self._names = {id(item.file): item for _, other in (*names.others, ("", names)) for _, item in other.others}
@@ -96,7 +96,7 @@ class _Loader:
         """Add a file to the pool after its dependencies, and return its name in the pool."""
         if id(file) not in self._paths:
             self._paths[id(file)] = path = f"{len(self._paths)}.proto"
-            names = self.root if file is self.root.file else self._names.get(id(file)) or Names(file, ())
+            names = self.root if file is self.root.file else self._names.get(id(file)) or TypeResolver(file, ())
             proto = _Writer(self, file, names).file(path)
             self.pool.AddSerializedFile(proto.SerializeToString())
         return self._paths[id(file)]
@@ -119,7 +119,7 @@ class _Loader:
 class _Writer:
     """Builds one file's descriptor. `scope` is a full name in the source file, and `place` is that name in the pool."""
 
-    def __init__(self, loader: _Loader, file: File, names: Names) -> None:
+    def __init__(self, loader: _Loader, file: File, names: TypeResolver) -> None:
         self._loader, self._file, self._names = loader, file, names
         self._is_proto3 = file.syntax == "proto3"
         self._imports: dict[str, None] = {}
@@ -235,7 +235,7 @@ class _Writer:
             if default is not None:
                 target.default_value = default
 
-    def _find(self, name: str, scope: str) -> Found | None:
+    def _find(self, name: str, scope: str) -> ResolvedType | None:
         resolved = self._names.find(name, scope)
         if resolved is not None and resolved.name.startswith("google.protobuf.") and resolved.file is not self._file:
             # A reference that replaces a built-in file replaces it everywhere, because the JSON mapping depends on the
@@ -243,7 +243,7 @@ class _Writer:
             return self._loader.root.referenced.get(resolved.name) or resolved
         return resolved
 
-    def _use(self, resolved: Found) -> str:
+    def _use(self, resolved: ResolvedType) -> str:
         self._imports[self._loader.load(resolved.file)] = None
         self._loader.has_any |= resolved.name == "google.protobuf.Any"
         return "." + (self._loader.moved.get(id(resolved.type)) or self._place(resolved.name, resolved.file))
@@ -290,7 +290,7 @@ def _json_names(fields: Sequence[descriptor_pb2.FieldDescriptorProto]) -> None:
         taken.add(name)
 
 
-def _default(value: str, kind: str, resolved: Found | None) -> str | None:
+def _default(value: str, kind: str, resolved: ResolvedType | None) -> str | None:
     """Convert a default to its descriptor form, or return None if it does not fit the type."""
     word = without_quotes(value)
     if resolved is not None:

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from typing import Final
 
 from klamm.schemas.parsed import InvalidSchemaError
-from klamm.schemas.protobuf.names import Names, top_names
+from klamm.schemas.protobuf.names import TypeResolver, top_names
 from klamm.schemas.protobuf.tree import MAP_KEYS, MAX, SCALARS, Enum, Extend, Field, Group, Message, Option
 
 _INT32: Final = range(-(1 << 31), 1 << 31)
 
 
-def check(names: Names) -> None:
+def check(names: TypeResolver) -> None:
     """Validate a file's names, field numbers and type references. Raises InvalidSchemaError."""
     file = names.file
     if file.fault:
@@ -35,7 +35,7 @@ def check(names: Names) -> None:
             _check_message(item, names, full_name)
 
 
-def _check_message(message: Message, names: Names, full_name: str) -> None:
+def _check_message(message: Message, names: TypeResolver, full_name: str) -> None:
     _check_distinct(top_names(message), full_name)
     _check_distinct((member.name for member in message.members()), full_name)
     for one_of in message.one_ofs:
@@ -53,14 +53,14 @@ def _check_message(message: Message, names: Names, full_name: str) -> None:
         )
 
 
-def _check_extends(extends: Iterable[Extend], names: Names, scope: str) -> None:
+def _check_extends(extends: Iterable[Extend], names: TypeResolver, scope: str) -> None:
     for extend in extends:
         for field in extend.fields:
             _check_type(extend.name, names, scope)
             _check_member(field, names, scope)
 
 
-def _check_member(member: Field | Group, names: Names, scope: str) -> None:
+def _check_member(member: Field | Group, names: TypeResolver, scope: str) -> None:
     if not 0 < member.number <= MAX:
         raise InvalidSchemaError(f"{scope}: the number of field {member.name} must be positive, and at most {MAX}")
     _checked(member.name, scope)
@@ -73,7 +73,7 @@ def _check_member(member: Field | Group, names: Names, scope: str) -> None:
         _check_type(kind, names, scope)
 
 
-def _check_type(name: str, names: Names, scope: str) -> None:
+def _check_type(name: str, names: TypeResolver, scope: str) -> None:
     if names.find(name, scope, is_exact=True) is None:
         raise InvalidSchemaError(f"Could not resolve type: {name}")
 
