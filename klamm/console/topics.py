@@ -14,6 +14,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import in_parts
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.describe import DYNAMIC_TOPIC_CONFIG, describe_all, documentation_of
+from klamm.server.topic_creation import SCHEMAS_TOPIC
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
@@ -53,7 +54,7 @@ class Snapshot(NamedTuple):
 
 
 def is_internal(name: str) -> bool:
-    return name in INTERNAL_TOPICS or name == "_schemas"
+    return name in INTERNAL_TOPICS or name == SCHEMAS_TOPIC
 
 
 class Topics:

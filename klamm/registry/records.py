@@ -14,7 +14,6 @@ from klamm.schemas.json_text import compact_json
 from klamm.schemas.subjects import normal_subject
 from klamm.tuples import NamedTuple
 
-TOPIC: Final = "_schemas"
 _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
 """A header on all schema records except `is_former` ones.

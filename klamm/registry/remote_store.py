@@ -17,13 +17,13 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.registry.operations import Operations
-from klamm.registry.records import TOPIC
 from klamm.registry.schema_store import WAIT_MS, size_error
 from klamm.registry.schemas_log import apply_record, next_batch, refusal
 from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
 from klamm.server.cluster_client import ClusterClient
+from klamm.server.topic_creation import SCHEMAS_TOPIC
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 _CLIENT_ID: Final = "klamm-node-registry"
 _BY_NAME: Final = 12
 """The last Produce version that identifies topics by name instead of id."""
-_PARTITION: Final = (TOPIC, 0)
+_PARTITION: Final = (SCHEMAS_TOPIC, 0)
 _RETRIED: Final = LEADER_MOVED | NO_RESPONSE | {errors.NOT_ENOUGH_REPLICAS, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND}
 _REQUEST_MS: Final = 5000
 _CONFLICT_PAUSE_MS: Final = 5.0
@@ -80,7 +80,9 @@ class RemoteStore:
     ) -> Any | Reply[Any]:
         """See `Store.execute`. Here every command runs on a worker thread."""
         broker = self._broker
-        if error := size_error(body_bytes, broker.settings.log_config(broker.metadata.image, TOPIC).max_message_bytes):
+        if error := size_error(
+            body_bytes, broker.settings.log_config(broker.metadata.image, SCHEMAS_TOPIC).max_message_bytes
+        ):
             raise error
         reply: Reply[Any] = Reply()
         self._queue.append(_Queued(command, self._leader_epoch(), broker.clock.monotonic_ms() + WAIT_MS, reply))
@@ -155,7 +157,11 @@ class RemoteStore:
         broker, client = self._broker, self._client
         try:
             start, end = (yield from client.run(log_ranges([_PARTITION])))[_PARTITION]
-            topic, copy, now_ms = client.image.topics.by_name.get(TOPIC), self._copy, broker.clock.monotonic_ms()
+            topic, copy, now_ms = (
+                client.image.topics.by_name.get(SCHEMAS_TOPIC),
+                self._copy,
+                broker.clock.monotonic_ms(),
+            )
             if topic is None:
                 raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
             if copy is None or copy.topic_id != topic.topic_id or copy.offset > end or now_ms > copy.used_ms + _KEPT_MS:
@@ -187,7 +193,7 @@ def _produce(batch: memoryview) -> ForLeaders:
     return ForLeaders(
         lambda _: topic.PartitionProduceData(index=0, records=batch),
         lambda rows: ProduceRequest(
-            acks=-1, timeout_ms=_REQUEST_MS, topic_data=[topic(name=TOPIC, partition_data=rows[TOPIC])]
+            acks=-1, timeout_ms=_REQUEST_MS, topic_data=[topic(name=SCHEMAS_TOPIC, partition_data=rows[SCHEMAS_TOPIC])]
         ),
         lambda response: [(_PARTITION, response.responses[0].partition_responses[0])],
         _BY_NAME,

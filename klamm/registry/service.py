@@ -19,14 +19,13 @@ from klamm.registry.api import RegistryApi, error_response
 from klamm.registry.errors import STORE_FAILED
 from klamm.registry.forwarding import FORWARDED, HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
-from klamm.registry.records import TOPIC
 from klamm.registry.schema_store import SchemaStore
 from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.server.security.permissions import Operation, Resource, ResourceType
-from klamm.server.topic_creation import schemas_topic
+from klamm.server.topic_creation import SCHEMAS_TOPIC, schemas_topic
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
@@ -95,7 +94,7 @@ class RegistryService(HttpService):
         self._remote_api = self._api
         self._handler = pipeline([forwarding], self._serve)
         self._is_open = self._is_preparing = False
-        broker.settings.always_compacted.add(TOPIC)
+        broker.settings.always_compacted.add(SCHEMAS_TOPIC)
         self._retry: Timer | None = None
 
     async def open(self) -> None:
@@ -108,7 +107,7 @@ class RegistryService(HttpService):
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
         """Require READ or WRITE on `_schemas`, the same permission as for accessing that topic directly."""
         operation = Operation.WRITE if self._api.changes(request) else Operation.READ
-        return ((operation, Resource(ResourceType.TOPIC, TOPIC)),)
+        return ((operation, Resource(ResourceType.TOPIC, SCHEMAS_TOPIC)),)
 
     def respond(self, request: Request) -> Response | Reply[Response]:
         if "origin" in request.headers:  # already checked by this node, and it would not match the primary's address
@@ -137,7 +136,7 @@ class RegistryService(HttpService):
             self._prepare_topic()
 
     def on_leadership(self, partition: Partition, leads: bool) -> None:
-        if partition.topic != TOPIC or partition.index != 0:
+        if partition.topic != SCHEMAS_TOPIC or partition.index != 0:
             return
         if leads:
             self._store.on_leadership(_SchemasPartition(partition, self._broker))
@@ -157,13 +156,13 @@ class RegistryService(HttpService):
             self._remote.close()
 
     def _leader_epoch(self) -> int:
-        topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
+        topic = self._broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
         return -1 if topic is None else topic.partitions[0].leader_epoch
 
     def _primary(self) -> Address | None:
         """Return the registry address of the leader of `_schemas`, or None if there is no leader."""
         image = self._broker.metadata.image
-        topic = image.topics.by_name.get(TOPIC)
+        topic = image.topics.by_name.get(SCHEMAS_TOPIC)
         leader = -1 if topic is None else topic.partitions[0].leader
         if leader == self._broker.node_id:
             return HERE
@@ -179,13 +178,13 @@ class RegistryService(HttpService):
         Writes are refused if another partition than 0 has records: those are not read, so their schema ids could be
         reused.
         """
-        topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
+        topic = self._broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
         for index in range(1, 0 if topic is None else len(topic.partitions)):
-            other = self._broker.log_dirs.get(TOPIC, index)
+            other = self._broker.log_dirs.get(SCHEMAS_TOPIC, index)
             if other is not None and other.log_end_offset > other.log_start_offset and self._api.changes(request):
                 return error_response(
                     STORE_FAILED,
-                    f"{TOPIC}-{index} has records, but the Schema Registry reads only {TOPIC}-0: save the records "
+                    f"{SCHEMAS_TOPIC}-{index} has records, but the Schema Registry reads only {SCHEMAS_TOPIC}-0: save the records "
                     "of all partitions, delete the topic, and produce them to a new one with a single partition",
                 )
         if self._primary() is HERE:
@@ -208,19 +207,23 @@ class RegistryService(HttpService):
         if self._is_preparing or not self._is_open:
             return
         broker, image = self._broker, self._broker.metadata.image
-        topic = image.topics.by_name.get(TOPIC)
+        topic = image.topics.by_name.get(SCHEMAS_TOPIC)
         request: Message
         if topic is not None and len(topic.partitions) > self._partitions:
             self._partitions = len(topic.partitions)
-            log.warning("%s has %d partitions; the Schema Registry uses only the first", TOPIC, self._partitions)
+            log.warning(
+                "%s has %d partitions; the Schema Registry uses only the first", SCHEMAS_TOPIC, self._partitions
+            )
         if topic is None:
             replicas = broker.config.int("offsets.topic.replication.factor")
             request = CreateTopicsRequest(topics=[schemas_topic(replicas)], timeout_ms=30000)
-        elif _may_delete(image.config(TOPIC_RESOURCE, TOPIC)):
-            log.warning("setting cleanup.policy=compact for the topic %s: retention would delete schemas", TOPIC)
+        elif _may_delete(image.config(TOPIC_RESOURCE, SCHEMAS_TOPIC)):
+            log.warning(
+                "setting cleanup.policy=compact for the topic %s: retention would delete schemas", SCHEMAS_TOPIC
+            )
             row = IncrementalAlterConfigsRequest.AlterConfigsResource
             change = row.AlterableConfig(name="cleanup.policy", config_operation=SET, value="compact")
-            resource = row(resource_type=TOPIC_RESOURCE, resource_name=TOPIC, configs=[change])
+            resource = row(resource_type=TOPIC_RESOURCE, resource_name=SCHEMAS_TOPIC, configs=[change])
             request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False)
         else:
             return
@@ -239,7 +242,7 @@ class RegistryService(HttpService):
         if reason:
             self._failures += 1
             level = logging.WARNING if self._failures > _EXPECTED_STARTUP_FAILURES else logging.INFO
-            log.log(level, "cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
+            log.log(level, "cannot create the topic %s or make it compacted, retrying: %s", SCHEMAS_TOPIC, reason)
         # Check again even after a success, because the topic may have changed in the meantime.
         self._retry = self._broker.clock.call_later(_RETRY_MS if reason else _RECHECK_MS, self._prepare_topic)
 

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
-from klamm.registry.records import TOPIC as SCHEMAS
 from klamm.rest.errors import RestError, topic_not_found
 from klamm.rest.schema_values import SchemaValues
 from klamm.rest.values import Json, as_object
@@ -17,6 +16,7 @@ from klamm.server.cluster_client import context_of
 from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics, uncreatable_topics
+from klamm.server.topic_creation import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
@@ -87,7 +87,7 @@ class RestCall:
 
         As in the Schema Registry, registering schemas needs WRITE on `_schemas`.
         """
-        refused = refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS])
+        refused = refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS_TOPIC])
         return SchemaValues(self.schemas, topic, len(self.request.body), may_register=not refused)
 
     def aside(self, work: Callable[[], R]) -> Work[R]:

@@ -19,10 +19,10 @@ from klamm.http.cors import Sites
 from klamm.http.message import Request
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
-from klamm.registry.records import TOPIC
 from klamm.registry.service import RegistryService
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpPort
+from klamm.server.topic_creation import SCHEMAS_TOPIC
 from tests.sim import nodes
 from tests.sim.sim_client import Client, NotNow
 from tests.sim.sim_history import Violation
@@ -141,7 +141,9 @@ class RegistryWorld(nodes.World):
     async def move_schemas(self, replicas: list[int]) -> None:
         client = self.clients[0]
         topic = AlterPartitionReassignmentsRequest.ReassignableTopic
-        moved = topic(name=TOPIC, partitions=[topic.ReassignablePartition(partition_index=0, replicas=replicas)])
+        moved = topic(
+            name=SCHEMAS_TOPIC, partitions=[topic.ReassignablePartition(partition_index=0, replicas=replicas)]
+        )
         request = AlterPartitionReassignmentsRequest(timeout_ms=5000, topics=[moved])
         while True:
             with suppress(KafkaError):
@@ -154,7 +156,7 @@ class RegistryWorld(nodes.World):
         """The node that most faults happen to."""
         for machine in self.cluster.brokers:
             if machine.is_serving and machine.node is not None and machine.node.broker is not None:
-                topic = machine.node.broker.metadata.image.topics.by_name.get(TOPIC)
+                topic = machine.node.broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
                 if topic is not None and topic.partitions[0].leader > 0:
                     return topic.partitions[0].leader
         return 1
