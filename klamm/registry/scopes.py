@@ -9,7 +9,7 @@ from klamm.log.state_machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, not_permitted, subject_not_found
 from klamm.registry.records import RegistryRecord, clear_subject_record, config_record, mode_record
-from klamm.schemas.subjects import GLOBAL_CONTEXT, context_of, context_scope, split_subject
+from klamm.schemas.subjects import GLOBAL_CONTEXT, context_of, context_prefix, context_scope, split_subject
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState
@@ -48,7 +48,7 @@ _CONFIG_FIELDS: Final = (
 def _scopes(subject: str) -> Iterator[str]:
     """Yield the scopes that apply to a subject, most specific first."""
     yield subject
-    context = context_scope(context_of(subject))
+    context = context_prefix(subject)
     if context != subject:
         yield context
     yield context_scope(GLOBAL_CONTEXT)
@@ -165,7 +165,7 @@ def _subjects_in(state: RegistryState, scope: str) -> list[str]:
 def check_writable(state: RegistryState, subject: str) -> None:
     """Raise RegistryError if the subject is in a read-only mode."""
     if mode_for(state, subject) in _READ_ONLY:
-        raise not_permitted(f"Subject {subject or 'null'} in context {_context_text(subject)} is in read-only mode")
+        raise not_permitted(f"Subject {subject or 'null'} in context {context_prefix(subject)} is in read-only mode")
 
 
 def check_mode(state: RegistryState, subject: str, *, is_import: bool) -> None:
@@ -177,8 +177,4 @@ def check_mode(state: RegistryState, subject: str, *, is_import: bool) -> None:
     is_import_mode = mode_for(state, subject) == IMPORT
     if is_import != is_import_mode:
         wanted = "import" if is_import else "read-write"
-        raise not_permitted(f"Subject {subject} in context {_context_text(subject)} is not in {wanted} mode")
-
-
-def _context_text(subject: str) -> str:
-    return context_scope(context_of(subject))
+        raise not_permitted(f"Subject {subject} in context {context_prefix(subject)} is not in {wanted} mode")

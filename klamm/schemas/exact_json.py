@@ -63,6 +63,7 @@ def refuse_constant(constant: str) -> NoReturn:
 
 
 def parse_integer(text: str) -> int | Number:
+    """Parse a JSON integer. `-0` and very long integers become a `Number`, which keeps their digits."""
     return Number(text) if text == "-0" or len(text) > _DIGITS_MAX else int(text)
 
 

@@ -19,6 +19,8 @@ from klamm.kproto.varint import read_varlong, write_varint
 from klamm.runtime.steps import waited
 from klamm.schemas import kinds
 from klamm.schemas.budget import LEVELS_MAX, Budget, TooMuchWorkError
+from klamm.schemas.exact_json import write_exact
+from klamm.schemas.subjects import context_prefix
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -90,6 +92,13 @@ class Form(NamedTuple):
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
         return self.prefix + self.codec.write(value, is_standard=is_standard)
+
+    def decodes_to(self, data: bytes, text: str) -> bool:
+        """Return whether `data` deserializes to `text`, JSON from `write_exact`. Raises ValueError like `read`.
+
+        Callers then resend `data` unchanged, which preserves map order and fields that the schema lacks.
+        """
+        return data.startswith(self.prefix) and write_exact(self.read(data, is_readable=True)) == text
 
 
 def naming_header(part: str, headers: Headers) -> bytes | None:
@@ -165,7 +174,7 @@ class Schemas:
         """Return a subject's schema and version number, by default the latest. Raises ValueError."""
         path = f"/subjects/{quote(subject, safe='')}/versions/{'latest' if version is None else version}"
         stored = yield from self.ask(path)
-        return (yield from self.with_id(stored["id"], _context(stored["subject"]) or ":.:")), stored["version"]
+        return (yield from self.with_id(stored["id"], context_prefix(stored["subject"]) or ":.:")), stored["version"]
 
     def codecs_of(self, content: dict[str, Any], context: str = "") -> Work[dict[tuple[int, ...], Codec]]:
         """Compile a schema, given as the registry's JSON representation, with its references. Raises ValueError."""
@@ -251,9 +260,9 @@ class Schemas:
         another subject of the same topic has it, then the first that has it at all.
         """
         if subject.startswith(":."):
-            return _context(subject)
+            return context_prefix(subject)
         try:
-            contexts = [_context(f":{name}:") for name in (yield from self.ask("/contexts"))]
+            contexts = [context_prefix(f":{name}:") for name in (yield from self.ask("/contexts"))]
         except NoSchemaError:  # not every registry supports contexts
             return ""
         ranks, of_topic = [(3, "")], f"{subject.rpartition('-')[0]}-"
@@ -278,7 +287,7 @@ class Schemas:
                     other = yield from self.ask(path)
                 except NoSchemaError as error:
                     raise ValueError(f"the schema refers to {subject}: {error}") from None
-                yield from self._resolve(other, _context(subject), texts, seen)
+                yield from self._resolve(other, context_prefix(subject), texts, seen)
                 texts[reference["name"]] = other["schema"]
                 yield
 
@@ -289,12 +298,6 @@ def _kind(content: dict[str, Any]) -> str:
 
 def _length(texts: _Texts) -> int:
     return len(texts[1]) + sum(len(text) for _, text in texts[2])
-
-
-def _context(subject: str) -> str:
-    """Return a subject's context prefix, such as `:.team:`, or "" for the default context."""
-    name = subject[1:].partition(":")[0] if subject.startswith(":.") else "."
-    return "" if name == "." else f":{name}:"
 
 
 def _in_context(context: str, separator: str) -> str:

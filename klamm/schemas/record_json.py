@@ -11,7 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import NewRecord
-from klamm.schemas.exact_json import Number, json_bytes, read_exact, write_exact
+from klamm.schemas.exact_json import Number, json_bytes, parse_integer, read_exact, write_exact
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -133,9 +133,5 @@ def _data(shown: Any) -> bytes | None:
     return shown.encode() if isinstance(shown, str) else json_bytes(write_exact(shown))
 
 
-def _integer(text: str) -> int | Number:
-    return int(text) if len(text) < 100 and text != "-0" else Number(text)
-
-
-LENIENT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=Number)
+LENIENT: Final = json.JSONDecoder(parse_float=Number, parse_int=parse_integer, parse_constant=Number)
 _compact: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

@@ -162,9 +162,10 @@ def _beside_header(
 def _written(schemas: Schemas, form: Form, part: str, content: Any, original: str | None) -> Work[bytes]:
     """Serialize `content`, or reuse the `original` bytes (base64) if neither the content nor the schema has changed."""
     text = write_exact(content)
-    if original is not None and (data := from_base64(original)).startswith(form.prefix):
+    if original is not None:
+        data = from_base64(original)
         with suppress(ValueError):
-            if (yield from schemas.convert(lambda: write_exact(form.read(data, is_readable=True)), len(data))) == text:
+            if (yield from schemas.convert(lambda: form.decodes_to(data, text), len(data))):
                 return data
     try:
         return (yield from schemas.convert(lambda: form.write(content), len(text)))

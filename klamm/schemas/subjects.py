@@ -40,6 +40,11 @@ def context_scope(context: str) -> str:
     return join_subject(context, "")
 
 
+def context_prefix(subject: str) -> str:
+    """Return a subject's context prefix, such as `:.east:`, or "" for the default context."""
+    return context_scope(context_of(subject))
+
+
 def matches_prefix(subject: str, prefix: str) -> bool:
     """Return whether a subject matches `prefix`. An unqualified prefix matches only in the default context."""
     context, name = split_subject(subject)

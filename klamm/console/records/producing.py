@@ -190,10 +190,10 @@ class _InputSerializer:
 
 
 def _written(form: Form, text: str, original: bytes | None) -> bytes:
-    """A value that was not edited keeps its bytes, also the order of its maps and the fields that its schema lacks."""
+    """Serialize the JSON `text`, or return the `original` bytes if the value was not edited."""
     value = read_exact(text)
     with suppress(ValueError):
-        if original is not None and write_exact(form.read(original, is_readable=True)) == write_exact(value):
+        if original is not None and form.decodes_to(original, write_exact(value)):
             return original
     return form.write(value)
 
