@@ -159,7 +159,7 @@ class ConsoleApi:
             shown = for_page(error)
             return error_response(shown.status, shown.message)
         except UnicodeEncodeError:  # JSON can contain a lone surrogate
-            return error_response(400, "the request has a text that is not valid Unicode")
+            return error_response(400, "the request contains a string that is not valid Unicode")
         return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])
 
     def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:

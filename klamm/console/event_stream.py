@@ -72,7 +72,7 @@ def streamed(steps: Scope, write: Callable[[EventStream], Work[None]]) -> Respon
         except (ConsoleError, KafkaError) as error:
             body.fail(for_page(error).message)
         except Exception:
-            log.exception("a stream of the console has failed")
+            log.exception("a console event stream failed")
         finally:
             body.close()
 

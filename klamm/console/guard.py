@@ -53,7 +53,7 @@ class Guard:
     def _refusal(self, request: Request) -> tuple[int, str] | None:
         headers, host = request.headers, request.headers.get("host", "").lower()
         if not self._is_remote and not is_loopback(request.peer):
-            return 403, "the console serves this machine alone; klamm start --console-remote opens it to others"
+            return 403, "the console only accepts local clients; klamm start --console-remote opens it to others"
         if name_of(host) != self._machine and not self._sites.is_known(name_of(host)):
             return 403, f"the console is not available as {host!r}: use its IP address or localhost; {HOST_HINT}"
         if (reason := self._sites.origin_refusal(request)) is not None:

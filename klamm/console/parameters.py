@@ -37,7 +37,7 @@ class Parameters:
         if value is None or (value == "" and default is None):
             raise ConsoleError(400, f"{name} is missing")
         if not isinstance(value, str):
-            raise ConsoleError(400, f"{name} must be a text")
+            raise ConsoleError(400, f"{name} must be a string")
         return value
 
     def number(self, name: str, default: int | None = None, low: int = 0, high: int = (1 << 63) - 1) -> int:

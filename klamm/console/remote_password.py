@@ -26,7 +26,7 @@ class RemotePassword:
         if is_loopback(request.peer) or hmac.compare_digest(_credentials(request), self._expected):
             return following(request)
         refusal = error_response(
-            401, f"the user is {USER}; the password is in KLAMM_CONSOLE_PASSWORD, or was printed at the start"
+            401, f"the user is {USER}; the password is in KLAMM_CONSOLE_PASSWORD, or was printed at startup"
         )
         return refusal._replace(headers=[*refusal.headers, ("WWW-Authenticate", 'Basic realm="klamm console"')])
 

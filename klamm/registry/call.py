@@ -85,7 +85,7 @@ class RegistryCall:
 def _number(text: str) -> int:
     if text.removeprefix("-").isascii() and text.removeprefix("-").isdigit() and len(text) < 12:
         return int(text)
-    raise RegistryError(404, f"{text!r} is not a number of 32 bits")
+    raise RegistryError(404, f"{text!r} is not a 32-bit integer")
 
 
 def split_context(path: str) -> tuple[str, str]:

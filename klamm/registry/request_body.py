@@ -121,7 +121,7 @@ def _number(tree: Json, name: str) -> int | None:
     except (TypeError, ValueError, OverflowError):
         number = 1 << 31
     if number is not None and not -(1 << 31) <= number < 1 << 31:
-        raise RegistryError(400, f"{name} must be a number of 32 bits")
+        raise RegistryError(400, f"{name} must be a 32-bit integer")
     return number
 
 

@@ -184,8 +184,9 @@ class RegistryService(HttpService):
             if other is not None and other.log_end_offset > other.log_start_offset and self._api.changes(request):
                 return error_response(
                     STORE_FAILED,
-                    f"{SCHEMAS_TOPIC}-{index} has records, but the Schema Registry reads only {SCHEMAS_TOPIC}-0: save the records "
-                    "of all partitions, delete the topic, and produce them to a new one with a single partition",
+                    f"{SCHEMAS_TOPIC}-{index} has records, but the Schema Registry reads only {SCHEMAS_TOPIC}-0: "
+                    "save the records of all partitions, delete the topic, and produce them to a new one with a "
+                    "single partition",
                 )
         if self._primary() is HERE:
             return self._api(request)

@@ -120,7 +120,7 @@ def _respond(operation: Operation, call: RestCall, content_type: str) -> Work[Re
     except KafkaError as error:
         return _failed(from_kafka(error), content_type)
     except UnicodeEncodeError:  # JSON can contain a lone surrogate
-        return _failed(RestError(400, "Bad Request: the request has a text that is not valid Unicode"), content_type)
+        return _failed(RestError(400, "Bad Request: the request has a string that is not valid Unicode"), content_type)
     if isinstance(result, Response):
         return result if result.content_type or not result.body else result._replace(content_type=content_type)
     status, tree = result if isinstance(result, tuple) else (200, result)

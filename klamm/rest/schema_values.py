@@ -41,7 +41,7 @@ class SchemaValues:
 
     def for_request(self, format_name: str, part: str, body: Json) -> Work[Form | None]:
         """Return the schema for all keys or all values of a v2 request, or None if the request specifies none."""
-        text = optional(body, f"{part}_schema", str, "a text")
+        text = optional(body, f"{part}_schema", str, "a string")
         schema_id = optional(body, f"{part}_schema_id", int, "a number")
         if text is None and schema_id is None:
             return None
@@ -83,10 +83,10 @@ class SchemaValues:
             raise _not_converted(error) from None
 
     def _named(self, format_name: str, part: str, tree: Json) -> Work[tuple[Form, Json]]:
-        text, schema_id = optional(tree, "schema", str, "a text"), optional(tree, "schema_id", int, "a number")
+        text, schema_id = optional(tree, "schema", str, "a string"), optional(tree, "schema_id", int, "a number")
         if text is not None and format_name not in KINDS:
             raise RestError(400, f"Bad Request: a schema needs a type: {', '.join(KINDS)}")
-        subject = optional(tree, "subject", str, "a text") or (yield from self._subject(format_name, part, tree))
+        subject = optional(tree, "subject", str, "a string") or (yield from self._subject(format_name, part, tree))
         version = None
         if text is not None:
             stored = yield from self._register(format_name, subject, text)
@@ -102,7 +102,7 @@ class SchemaValues:
 
     def _subject(self, format_name: str, part: str, tree: Json) -> Work[str]:
         """Derive the subject from `subject_name_strategy`."""
-        strategy = (optional(tree, "subject_name_strategy", str, "a text") or "TOPIC_NAME").upper()
+        strategy = (optional(tree, "subject_name_strategy", str, "a string") or "TOPIC_NAME").upper()
         if strategy not in _STRATEGIES:
             raise RestError(400, f"Bad Request: subject_name_strategy must be one of {', '.join(_STRATEGIES)}")
         name, schema_id = "", optional(tree, "schema_id", int, "a number")
@@ -126,7 +126,7 @@ class SchemaValues:
         except NoSchemaError as error:
             if self._may_register or error.status != 404:
                 raise
-            reason = f"the schema is not registered for {subject}; that needs the right to WRITE on TOPIC _schemas"
+            reason = f"the schema is not registered for {subject}; registering needs WRITE permission on TOPIC _schemas"
             raise RestError(40301, reason) from None
         return stored
 

@@ -62,7 +62,7 @@ def _parse(fields: Mapping[str, Any], required: Collection[str]) -> Acl:
         if value in (None, "") and name in required:
             raise RestError(400, f"Bad Request: {name} is required")
         if not isinstance(value, str | None):
-            raise RestError(400, f"Bad Request: {name} must be a text")
+            raise RestError(400, f"Bad Request: {name} must be a string")
         if name in _CHOICES:
             value = (value or ANY).upper()
             if value not in _CHOICES[name][1:]:

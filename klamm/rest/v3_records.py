@@ -100,7 +100,7 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
         if pace.is_over():
             yield
         header = as_object(row, f"headers[{number}]")
-        name, value = optional(header, "name", str, "a text"), header.get("value")
+        name, value = optional(header, "name", str, "a string"), header.get("value")
         if name is None:
             raise RestError(400, f"Bad Request: headers[{number}] has no name")
         headers.append((name, encoded(from_base64, value)))

@@ -120,7 +120,7 @@ def _described(links: Links, name: str, partition_count: int, replica_count: int
 
 def create_topic(call: RestCall) -> Work[tuple[int, Json]]:
     links, body = Links(call), (yield from call.body())
-    name = optional(body, "topic_name", str, "a text")
+    name = optional(body, "topic_name", str, "a string")
     if not name:
         raise RestError(400, "Bad Request: topic_name is required")
     configs = []

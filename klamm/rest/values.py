@@ -39,7 +39,7 @@ def from_text(value: Any) -> bytes:
     try:
         return value.encode()
     except UnicodeEncodeError:
-        raise RestError(400, "data has half of a surrogate pair, which is not valid Unicode.") from None
+        raise RestError(400, "data contains a lone surrogate, which is not valid Unicode.") from None
 
 
 Encoder = Callable[[Any], bytes]

@@ -35,7 +35,7 @@ export function AclsPage({ parameters, cluster }) {
     }
   };
   if (page?.enabled === false) {
-    return html`<h1>ACLs</h1><${Empty}>No authorizer is on, so every client may do everything. To use ACLs, start klamm with
+    return html`<h1>ACLs</h1><${Empty}>No authorizer is enabled, so all requests are allowed. To use ACLs, start klamm with
       ${" "}<code>--secure scram,acl</code>, or set <code>authorizer.class.name</code>.<//>`;
   }
   const isFiltered = principal || resource || type;
@@ -55,7 +55,7 @@ export function AclsPage({ parameters, cluster }) {
     <div class="bar">
       <${Search} value=${principal} placeholder="Principal" onChange=${(text) => set({ principal: text })} />
       <${Select} label="Resources" value=${type} options=${[["", "all resources"], ...TYPES]} onChange=${(next) => set({ type: next })} />
-      <${Search} value=${resource} placeholder="Name of a resource" onChange=${(text) => set({ resource: text })} />
+      <${Search} value=${resource} placeholder="Resource name" onChange=${(text) => set({ resource: text })} />
     </div>
     <${Problem} text=${failure || problem} />
     ${page?.acls && !page.total && html`<${Empty}>${isFiltered ? "No ACL matches." : "There are no ACLs yet."}<//>`}
@@ -120,7 +120,7 @@ function NewAcl({ isOpenByDefault, onClose, onCreated }) {
         onChange=${(isOn) => setChecked(isOn ? [...checked, operation] : checked.filter((other) => other !== operation))}>${words(operation)}<//>`)}
       </div></div>
       <label>Host ${input("host", "an IP address, or * for any")}</label>
-      ${isOpenByDefault && html`<p class="notice">With its first ACL a resource is closed to everyone whom no ACL allows, except super users.
+      ${isOpenByDefault && html`<p class="notice">Once a resource has an ACL, only super users and principals that an ACL allows can access it.
         ${isCluster && " The console needs ALTER on the cluster."}</p>`}
       <${Problem} text=${problem} />
       <div class="actions">

@@ -65,7 +65,7 @@ export function BrokerPage({ parameters, cluster }) {
     ${nodes.length > 0 && html`<${Nodes} nodes=${nodes} controller=${page.controller} />`}
     <div class="bar">
       <${Search} value=${search} placeholder="Find a setting" onChange=${(text) => set({ search: text })} />
-      <${Check} value=${Boolean(isSetOnly)} onChange=${(isOn) => set({ set: isOn ? 1 : null })}>only those that are set<//>
+      <${Check} value=${Boolean(isSetOnly)} onChange=${(isOn) => set({ set: isOn ? 1 : null })}>non-default only<//>
     </div>
     <${Problem} text=${problem} />
     ${loaded && !rows.length && html`<${Empty}>No setting matches.<//>`}

@@ -33,7 +33,7 @@ export function fieldOf(row, column) {
 
 export function Field({ row, column }) {
   const json = fieldOf(row, column);
-  if (json === undefined) return html`<td class="field dim" title="The list has only the beginning of this long value. Open the record.">?</td>`;
+  if (json === undefined) return html`<td class="field dim" title="This long value is truncated in the list. Open the record to see it.">?</td>`;
   if (json === null) return html`<td class="field"></td>`;
   const text = (json[0] === '"' && unquoted(json)) || json;
   const shown = text.length > CHARACTERS ? `${text.slice(0, CHARACTERS)}…` : text;

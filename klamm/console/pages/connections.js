@@ -44,9 +44,9 @@ function Row({ connection }) {
 
 const Rebalance = ({ rebalance }) => html`<p class="notice">
   <${Link} to=${address("group", { id: rebalance.group, tab: "rebalances" })}>${rebalance.group}<//>
-  ${" "}rebalances for ${duration(rebalance.ms)} of up to ${duration(rebalance.timeout_ms)}:
+  ${" "}has been rebalancing for ${duration(rebalance.ms)} (timeout ${duration(rebalance.timeout_ms)}):
   ${" "}${rebalance.missing.length
     ? html`${rebalance.waiting.join(", ") || "nobody"} ${rebalance.waiting.length === 1 ? "waits" : "wait"} for
         <b> ${rebalance.missing.map(([member, client]) => client || member).join(", ")}</b>`
-    : "waits a moment for more members"}
+    : "waiting briefly for more members"}
 </p>`;

@@ -54,7 +54,7 @@ function Form({ topic, record, schemas, cluster, notice }) {
         onInput=${(event) => set({ partition: event.currentTarget.value })} /></label>
       <label>Copies <input type="number" min="1" max="100000"
         value=${draft.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
-      ${body.copies > 1 && html`<small>{{n}} in what you type is the number of the copy</small>`}
+      ${body.copies > 1 && html`<small>{{n}} is replaced by each copy's number</small>`}
     </div>
     <${Problem} text=${result.problem} />
     <div class="actions">

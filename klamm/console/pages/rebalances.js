@@ -35,7 +35,7 @@ export function rebalancesOf(events) {
     if (event.kind === "join") present.add(event.member);
     else if (CAUSES.includes(event.kind)) present.delete(event.member);
     if (event.kind === "rebalance") {
-      if (current) current.outcome ||= "followed by the next one";
+      if (current) current.outcome ||= "superseded by the next rebalance";
       const recent = causes.filter((cause) => event.time - cause.time <= CAUSE_MS);
       current = { group: event.group, start: event.time, reason: event.text, holders: event.holders, events: recent, epoch: event.epoch };
       const leaving = recent.filter((cause) => cause.kind !== "join").map((cause) => cause.member);
@@ -84,7 +84,7 @@ function Rebalance({ rebalance, isNamed }) {
       <td class="line"><i style=${{ width: `${(100 * Math.max(event.time - start, 0)) / span}%` }}></i></td>
       <td title=${event.member}>${eventText(event)}</td>
     </tr>`)}</tbody></table>
-    <${Holders} title="Meanwhile" holders=${holders} none="Nobody had partitions meanwhile." />
+    <${Holders} title="Meanwhile" holders=${holders} none="No member owned partitions during the rebalance." />
     <${Holders} title="Now" holders=${events.filter((event) => event.kind === "assign").flatMap((event) => event.holders)} />
   </li>`;
 }

@@ -16,7 +16,7 @@ export function SchemasPage({ parameters, cluster }) {
   const [named, missing] = useLoaded(schema ? `/api/registry/schemas/ids/${encodeURIComponent(schema)}/versions${query({ subject: context })}` : null);
   const set = (changes) => change("schemas", parameters, changes);
   if (!hasRegistry) {
-    return html`<h1>Schemas</h1><${Empty}>No Schema Registry runs here. Start it with <code>klamm start --registry</code>.<//>`;
+    return html`<h1>Schemas</h1><${Empty}>The Schema Registry is not running. Start it with <code>klamm start --registry</code>.<//>`;
   }
   const found = (subjects || []).filter((name) => name.toLowerCase().includes(search.toLowerCase()));
   const rows = schema ? named || [] : found.slice(0, SHOWN_MAX).map((subject) => ({ subject }));

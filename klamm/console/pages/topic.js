@@ -44,7 +44,7 @@ export function TopicPage({ parameters, cluster }) {
     </header>
     ${isKnown && html`<p class="facts">
       <span>${plural(topic.partitions, "partition")}</span>
-      <span title="Counted by offsets, so with the markers of transactions, and with what compaction has removed">${plural(topic.records, "record")}</span>
+      <span title="Computed from offsets, so it includes transaction markers and records removed by compaction">${plural(topic.records, "record")}</span>
       <span>${size(topic.size)}</span>
       ${topic.rate != null && html`<span>${rate(topic.rate)} records/s</span>`}
       ${topic.records > 0 && html`<span>last record <${Ago} ms=${topic.last} /></span>`}

@@ -49,7 +49,7 @@ def query_from(parameters: Parameters, limit: int) -> ScanQuery:
     elif name == "time":
         time_ms = time_of(text)
     elif start not in ("newest", "oldest"):
-        raise ConsoleError(400, f"{start!r} is not a start: use newest, oldest, offset:N or time:T")
+        raise ConsoleError(400, f"{start!r} is not a start position: use newest, oldest, offset:N or time:T")
     return ScanQuery(
         parameters.text("topic"),
         parameters.numbers("partitions"),

@@ -142,7 +142,7 @@ class _InputSerializer:
         if isinstance(entry, str):
             entry = {"format": "text", "text": entry}
         if not isinstance(entry, dict) or not isinstance(entry.get("text"), str):
-            raise ConsoleError(400, f"{name} must be a text, null, or an object with a format and a text")
+            raise ConsoleError(400, f"{name} must be a string, null, or an object with format and text")
         kind, text = entry.get("format", "text"), entry["text"]
         if copy is not None:
             text = text.replace("{{n}}", str(copy))

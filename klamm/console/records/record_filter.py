@@ -45,7 +45,7 @@ def parse_filter(text: str) -> RecordPredicate | None:
         assert term is not None
         word, quoted, path = term["word"], term["quoted"], term["path"]
         if term.end() == position or (word is None and quoted is None and path is None):
-            raise ConsoleError(400, f"the filter is invalid from here on: {text[position:].strip()[:50]}")
+            raise ConsoleError(400, f"the filter has a syntax error at: {text[position:].strip()[:50]}")
         position = term.end()
         if word is not None and word.lower() == "or" and path is None and not term["not"]:
             alternatives.append([])

@@ -69,7 +69,7 @@ class AvroCodec:
         try:
             fastavro.schemaless_writer(stream, self._layouts[False], datum)
         except UnicodeError:
-            raise MismatchError("a text is not valid Unicode") from None
+            raise MismatchError("a string is not valid Unicode") from None
         return stream.getvalue()
 
     def example(self) -> Any:

@@ -66,7 +66,7 @@ class JsonSchemaCodec:
                 self._registry = self._registry.crawl()  # once, instead of for each value
             self._validator = _counting(draft)(self._root.contents, registry=self._registry)
         except _MISPLACED:
-            raise ValueError("it must be an object or a boolean, and its id a text") from None
+            raise ValueError("it must be an object or a boolean, and its id a string") from None
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         spend(len(data) // 8)
@@ -186,7 +186,7 @@ def _is_found(pattern: str, text: str) -> bool | None:
     try:
         return compiled.search(text, timeout=_MATCH_S, concurrent=True) is not None
     except TimeoutError:
-        raise ValueError(f"the pattern {pattern[:100]} takes more than {_MATCH_S:g} s for a text") from None
+        raise ValueError(f"the pattern {pattern[:100]} takes more than {_MATCH_S:g} s to match a string") from None
 
 
 @lru_cache(maxsize=256)
