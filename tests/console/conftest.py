@@ -1,4 +1,4 @@
-"""One node for all tests of the API. Each test uses topics and groups of its own."""
+"""A node that all API tests share. Each test uses its own topics and groups."""
 
 from __future__ import annotations
 

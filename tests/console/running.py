@@ -1,4 +1,4 @@
-"""A node with console and Schema Registry, and requests to it."""
+"""Starts a node with the console and the Schema Registry, and sends HTTP requests to it."""
 
 from __future__ import annotations
 

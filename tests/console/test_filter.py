@@ -1,4 +1,4 @@
-"""The filter language, and texts that must not become formulas."""
+"""The record filter language, and the escaping of spreadsheet formulas in CSV exports."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who can use the console, and that content stays text."""
+"""The console's access control, and its protection against injected content."""
 
 from __future__ import annotations
 

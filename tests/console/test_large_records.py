@@ -1,4 +1,4 @@
-"""Large records do not hold up the clients of the broker while someone looks at them."""
+"""Viewing large records in the console does not delay the broker's clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Code of the pages: JSON, commands to copy, and records that are sent again."""
+"""The pages' JavaScript: JSON handling, command snippets, and resending records."""
 
 from __future__ import annotations
 

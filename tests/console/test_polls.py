@@ -1,4 +1,4 @@
-"""Streams that are collected with short requests."""
+"""Event streams that are read by polling."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What only a broker can show: everything now, why groups rebalance, and who waits."""
+"""The views that need broker internals: the activity feed, rebalance history and pending requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The format of the page."""
+"""The Prometheus and OpenMetrics text formats."""
 
 from __future__ import annotations
 

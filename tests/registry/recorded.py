@@ -1,4 +1,4 @@
-"""Plays recorded exchanges on a registry in memory."""
+"""Replays recorded HTTP exchanges against an in-memory registry."""
 
 from __future__ import annotations
 

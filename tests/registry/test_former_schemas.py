@@ -1,4 +1,4 @@
-"""Schemas that klamm 0.1 has stored keep their ids and texts, although new ones get other texts or are refused."""
+"""Schemas stored by klamm 0.1 keep their ids and texts, even if they would now be stored differently or rejected."""
 
 from __future__ import annotations
 

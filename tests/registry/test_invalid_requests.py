@@ -1,4 +1,4 @@
-"""Random changes to recorded requests: every response has a status, and none is an internal error."""
+"""Fuzzes recorded requests: no mutation may cause an internal error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Below its limits the registry's work grows with the schemas; past them it refuses."""
+"""The registry handles large schemas efficiently up to its limits, and rejects schemas beyond them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The API gives the responses of Confluent's registry, and leaves the same records."""
+"""The API returns the same responses and writes the same records as Confluent's registry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Registries whose topic is on a node without one, as Kafka is during a hand-over."""
+"""Registries whose `_schemas` leader runs no registry, like a Kafka broker during a hand-over."""
 
 from __future__ import annotations
 

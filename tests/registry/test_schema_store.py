@@ -1,4 +1,4 @@
-"""The registry on its topic: loading, leadership, long commands."""
+"""`SchemaStore`: loading `_schemas`, leader changes and slow commands."""
 
 from __future__ import annotations
 

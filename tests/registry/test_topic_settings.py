@@ -1,4 +1,4 @@
-"""`_schemas` was created by someone else, or is changed later: retention deletes no schema."""
+"""Retention never deletes schemas, even if someone else creates or reconfigures `_schemas`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Version 3 of the REST API serves every address that its links name."""
+"""Every link in a v3 response of the REST API leads to a working route."""
 
 import json
 from base64 import b64encode

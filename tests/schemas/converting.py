@@ -1,4 +1,4 @@
-"""Codecs from the texts of schemas, and their calls with a budget."""
+"""Builds codecs from schema texts, and calls them with a budget."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Avro schemas: results and texts of Avro for Java."""
+"""Avro schemas are parsed, printed and compared as in Avro for Java."""
 
 from __future__ import annotations
 

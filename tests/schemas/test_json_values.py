@@ -1,4 +1,4 @@
-"""JSON that keeps its digits, and values that are checked against their JSON Schema."""
+"""JSON without reformatted numbers, and validation of values against a JSON Schema."""
 
 import json
 import socket

@@ -1,4 +1,4 @@
-"""The descriptors that values are read and written with."""
+"""The descriptor pool that is used to read and write Protobuf values."""
 
 import subprocess
 import sys

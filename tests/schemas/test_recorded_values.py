@@ -1,4 +1,4 @@
-"""Every schema of the recorded comparisons has values, or a clear reason why it has none."""
+"""Every schema in the recorded comparisons can serialize values, or fails with a clear error."""
 
 import pytest
 

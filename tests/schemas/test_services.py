@@ -1,4 +1,4 @@
-"""Values on their way through the REST API and the console, and beside the serializers of confluent-kafka."""
+"""Round trips of values through the REST API and the console, compared with confluent-kafka's serializers."""
 
 import base64
 import csv

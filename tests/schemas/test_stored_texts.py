@@ -1,4 +1,4 @@
-"""The stored texts, the refusals and the results for imports are those of Confluent's classes."""
+"""Stored texts, rejections and the results for imports match those of Confluent's Java classes."""
 
 from __future__ import annotations
 
