@@ -70,7 +70,7 @@ class RestCall:
             if self.find_topic() is not None or not broker.topics.auto_create:
                 break
             if uncreatable_topics(broker, context, [name]):
-                raise RestError(40301, f"{context.principal} needs the CREATE permission on TOPIC {name}")
+                raise RestError(40301, f"{context.principal} needs permission to CREATE on TOPIC {name}")
             yield from broker.topics.create([name])
         return self.find_topic()
 

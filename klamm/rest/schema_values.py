@@ -126,7 +126,7 @@ class SchemaValues:
         except NoSchemaError as error:
             if self._may_register or error.status != 404:
                 raise
-            reason = f"the schema is not registered for {subject}; registering needs WRITE permission on TOPIC _schemas"
+            reason = f"the schema is not registered for {subject}; that needs permission to WRITE on TOPIC _schemas"
             raise RestError(40301, reason) from None
         return stored
 
