@@ -1,6 +1,6 @@
-"""The partitions of a node on disk, in Kafka's own files.
+"""Partition storage, in Kafka's on-disk format.
 
-Begin with `partition/partition_log.py`. It builds on `segment/`, `producers/` and `disk/`; `dirs/` has all logs of a
-node, `cleaner/` compacts them, and `tools/` reads them offline. `state_machine.py` is the pattern for state that is
+Begin with `partition/partition_log.py`. It builds on `segment/`, `producers/` and `disk/`. `dirs/` manages all logs of
+a node, `cleaner/` compacts them, and `tools/` reads them offline. `state_machine.py` is the base for state that is
 replicated through a log.
 """

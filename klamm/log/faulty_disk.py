@@ -1,4 +1,4 @@
-"""The documented name of the disk that fails by seed."""
+"""The public import path of `FaultyDisk`, the fault-injecting disk for tests."""
 
 from klamm.log.disk.faulty_disk import FaultyDisk
 

@@ -1,7 +1,7 @@
-"""The topic configuration of a log, with types and with precomputed values for the hot path.
+"""A log's topic config, parsed into typed attributes, with precomputed values for the hot path.
 
-Names, defaults and meanings are those of Kafka's topic configs. A `LogConfig` is immutable: a change of the topic's
-configuration replaces it (`PartitionLog.configure`).
+Names, defaults and meanings are those of Kafka's topic configs. A `LogConfig` is immutable, so a config change replaces
+it (`PartitionLog.configure`).
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ class LogConfig:
     segment_ms: int
 
     def __init__(self, values: Mapping[str, Any] | None = None) -> None:
-        """`values` maps topic config names to text or typed values. Other names are ignored.
+        """Parse `values`, which maps topic config names to strings or typed values. Unknown names are ignored.
 
         Raises ValueError for a value of the wrong type. Ranges are checked where configs are set.
         """
@@ -154,12 +154,12 @@ class LogConfig:
             self.max_segment_ms = min(self.segment_ms, self.max_compaction_lag_ms)
         self.is_log_append_time = self.message_timestamp_type == "LogAppendTime"
         self.target_codec: int | None = _target_codec(self.compression_type)
-        """The codec of stored batches; None for the producer's."""
+        """The codec of stored batches, or None to keep the producer's codec."""
         self.preallocated_bytes = self.segment_bytes if self.preallocate else 0
         """The initial file size of a new segment."""
 
     def compression_level(self, codec: int) -> int | None:
-        """The configured level of a codec; None if it has none or uses its default."""
+        """Return the configured level of a codec, or None to use the codec's default."""
         if codec == compression.GZIP:
             return None if self.compression_gzip_level == -1 else self.compression_gzip_level
         if codec == compression.LZ4:

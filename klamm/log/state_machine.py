@@ -1,6 +1,7 @@
-"""Replicated state machines: commands decide, records are appended and applied, responses wait for the commit.
+"""Replicated state machines: a command decides on records, which are appended and applied. Responses wait for commit.
 
-A machine never reads a clock, draws a random number or does I/O; the driver owns the log, the timers and the waiting.
+A state machine never reads a clock, draws a random number or does I/O. The `Driver` owns the log, the timers and the
+pending responses.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ Command: TypeAlias = "Callable[[], Decision[Any, Any]]"
 
 
 class KeyedCommand(NamedTuple):
-    """A command that gets the key of its timer, so that thousands of timers need one object."""
+    """A timer command that receives its timer's key, so that thousands of timers can share one object."""
 
     run: Callable[[Any], Decision[Any, Any]]
 
@@ -57,19 +58,19 @@ class CancelTimer(NamedTuple):
 
 
 def bound(key: Hashable, command: Command | KeyedCommand) -> Command:
-    """The command of the timer with that key."""
+    """Return a timer's command as a callable without arguments."""
     return partial(command.run, key) if isinstance(command, KeyedCommand) else command
 
 
 class Decision(Generic[R, Rec]):
-    """The result of a command: a response, the records that make it true, and timers to set or cancel.
+    """The result of a command: a response, the records that implement it, and timers to set or cancel.
 
-    `response` may be a Reply (a member that waits for its group); it is waited for once the records are committed.
-    `settled(code)` is called when the records are committed (NONE), or when the log has refused them. The driver
-    executes the decision that it returns. It is not called after the driver is closed.
+    `response` may be a Reply, for example for a member that waits for its group. It is awaited once the records are
+    committed. `settled(code)` is called with NONE when the records are committed, or with the error code if the log
+    refuses them, but never after the driver is closed. The driver executes any decision that `settled` returns.
 
-    If the records of a decision that is not `is_atomic` do not fit one batch, they are appended as several.
-    `lasting_timers` are set even if the log refuses the records.
+    If the records do not fit into one batch and `is_atomic` is False, they are split into several. `lasting_timers` are
+    set even if the log refuses the records.
     """
 
     __slots__ = ("is_atomic", "lasting_timers", "records", "response", "settled", "timers")
@@ -91,7 +92,7 @@ class Decision(Generic[R, Rec]):
         self.lasting_timers = lasting_timers
 
     def map(self, shape: Callable[[R], R2]) -> Decision[R2, Rec]:
-        """The same decision with `shape(response)`. The response must not be pending."""
+        """Return a copy of this decision whose response is `shape(response)`. The response must not be a Reply."""
         assert not isinstance(self.response, Reply)
         response = shape(self.response)
         return Decision(response, self.records, self.timers, self.settled, self.is_atomic, self.lasting_timers)
@@ -101,15 +102,15 @@ class StateMachine(Protocol[RecIn]):
     """State that is rebuilt by applying the records of a log in order."""
 
     def apply(self, record: RecIn) -> None:
-        """The only method that changes persisted state. Must accept every record of the log."""
+        """Apply a record. This is the only method that changes persisted state, and it must accept every record."""
         ...
 
 
 class RecordLog(Protocol[RecIn]):
-    """The log of a machine: `__cluster_metadata` over Raft, or one partition of a coordinator's topic."""
+    """A state machine's log: `__cluster_metadata` over Raft, or one partition of a coordinator's topic."""
 
     def append(self, records: Sequence[RecIn]) -> int:
-        """Append as one atomic batch; returns the next offset. Raises KafkaError, BatchTooLargeError among them."""
+        """Append one atomic batch, and return the next offset. Raises KafkaError, including BatchTooLargeError."""
         ...
 
     @property
@@ -133,10 +134,11 @@ class _Parked(NamedTuple):
 
 
 class Driver(Generic[Rec]):
-    """Runs a machine on a log: appends, applies, and holds each response back until the high watermark covers it.
+    """Runs a state machine on a log: appends records, applies them, and delays each response until they are committed.
 
-    A response without records waits as well, for the records that its command may have read. With `timeout_ms` no
-    response waits longer than that. The records stay applied then, and may be committed later.
+    A response without records also waits, for the uncommitted records that its command may have read. With
+    `timeout_ms`, no response waits longer than that. After a timeout the records stay applied, and may still be
+    committed.
     """
 
     def __init__(
@@ -150,11 +152,12 @@ class Driver(Generic[Rec]):
         timer_clock: Clock | None = None,
         client_code: Callable[[int], int] = lambda code: code,
     ) -> None:
-        """`end_offset`: the next offset after the records replayed into `machine`, if that is past the high watermark.
+        """Attach a state machine to its log.
 
-        `applied` is called when the records of a batch have been applied. `clock` is real time, for `timeout_ms`;
-        `timer_clock` is that of the machine's timers, if it is another one. `client_code` returns the error code that
-        `failed` gets for one of the driver.
+        `end_offset` is the offset after the records already replayed into `machine`, if that is beyond the high
+        watermark. `applied` is called after each batch is applied. `clock` is the real time, for `timeout_ms`.
+        `timer_clock` drives the machine's timers, and defaults to `clock`. `client_code` maps the driver's error codes
+        to those passed to `failed` in `execute`.
         """
         self._machine, self._log, self._clock, self._applied = machine, log, clock, applied
         self._end = log.high_watermark if end_offset is None else end_offset
@@ -163,10 +166,10 @@ class Driver(Generic[Rec]):
         self._timeout_ms, self._client_code = timeout_ms, client_code
         self._parked: deque[_Parked] = deque()
         self._expired = 0
-        """How many at the front of `_parked` have timed out."""
+        """The number of entries at the front of `_parked` that have timed out."""
         self._expiry: Timer | None = None
         self._resolved: deque[tuple[Reply[Any], Any]] = deque()
-        """Replies to resolve, with their results, once no command runs."""
+        """The (reply, result) pairs to resolve once no command is running."""
         self._is_resolving = False
         self._timers = Timers(timer_clock or clock, self._fire)
         self._closed: int = errors.NONE
@@ -213,16 +216,16 @@ class Driver(Generic[Rec]):
         return self._run(command)
 
     def continue_at(self, end_offset: int) -> None:
-        """Others have appended up to `end_offset`, and the machine has applied it: responses wait for that, too."""
+        """Make responses wait for `end_offset`, after other code has appended and applied records up to there."""
         self._end = end_offset
 
     @property
     def timers(self) -> Timers[Hashable, Command | KeyedCommand]:
-        """Those that commands have set."""
+        """The timers that commands have set."""
         return self._timers
 
     def close(self, code: int) -> None:
-        """Stop: cancel the timers and fail every response that is held back with `code`."""
+        """Cancel the timers, and fail every pending response with `code`."""
         self._closed = code
         self._timers.close()
         if self._expiry is not None:
@@ -258,7 +261,7 @@ class Driver(Generic[Rec]):
             decision = command()
             if decision.records or decision.timers or decision.settled:
                 self._carry_out(decision)
-            elif decision.lasting_timers:  # all that heartbeats have
+            elif decision.lasting_timers:  # the only part of a heartbeat's decision
                 self._set_all(decision.lasting_timers)
         finally:
             self._busy = is_nested
@@ -287,7 +290,7 @@ class Driver(Generic[Rec]):
             self._parked.append(_Parked(self._end, 0.0, decision, None, None))
 
     def _append(self, records: Sequence[Rec], is_atomic: bool) -> None:
-        """Append and apply."""
+        """Append the records and apply them, splitting a non-atomic batch that is too large."""
         try:
             self._end = self._log.append(records)
         except BatchTooLargeError:
@@ -327,7 +330,7 @@ class Driver(Generic[Rec]):
                 high_watermark = self._log.high_watermark
         self._resolve_all()
 
-    # Replies. Their callbacks may run further commands, hence they are called after a command, one by one.
+    # Replies. Their callbacks may run further commands, so they are resolved one by one after the current command.
 
     def _follow(self, reply: Reply[Any], response: Any) -> None:
         """Resolve `reply` with `response`; if that is a pending Reply, when it is resolved."""

@@ -1,4 +1,4 @@
-"""The metadata of a cluster is a replicated log: `raft/` keeps it, `controller/` writes it, and `image/` reads it.
+"""The cluster metadata (KRaft): `raft/` replicates its log, `controller/` writes it, and `image/` holds the result.
 
 Begin with `node_metadata.py`, through which the server uses all three.
 """

@@ -1,7 +1,7 @@
-"""The controller while this node leads the quorum: runs commands, and sends the responses after the commit.
+"""The active controller on the quorum leader: runs commands, and sends their responses after the commit.
 
-It is created when everything before its epoch is committed, and dropped at the end of the epoch. The next leader then
-keeps or truncates the records that were not committed.
+It is created once everything before its epoch is committed, and dropped when the epoch ends. The next leader then keeps
+or truncates the uncommitted records.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ R = TypeVar("R")
 
 
 class LeaderLog:
-    """The metadata log for the state machine of one epoch. `metadata_version` determines the versions of records."""
+    """Adapts the metadata log to `RecordLog` for one leader epoch. `metadata_version` selects the record versions."""
 
     def __init__(self, log: MetadataLog, metadata_version: Callable[[], int]) -> None:
         self._log = log
@@ -67,16 +67,16 @@ class QuorumLevel:
         return self._log.raft.kraft_version
 
     def upgrade_kraft_version(self, kraft_version: int, validate_only: bool) -> None:
-        """Raises KafkaError."""
+        """Ask the Raft leader to raise kraft.version, or only to validate that. Raises KafkaError."""
         from klamm.metadata.raft.replica_events import UpgradeKRaftVersion
 
         self._log.step(UpgradeKRaftVersion(self._log.raft.epoch, kraft_version, validate_only))
 
 
 class Activation(NamedTuple):
-    """What the first records of an epoch depend on: see `activate`.
+    """The inputs for the first records of an epoch (see `activate`).
 
-    `registration` is that of this controller. `is_first`: this process is starting, as the only voter.
+    `registration` is this controller's own. `is_first` is True if this process is starting up as the only voter.
     """
 
     bootstrap: Sequence[Message]
@@ -87,7 +87,7 @@ class Activation(NamedTuple):
 
 
 class ActiveController:
-    """`publish(delta, image)` is called for every committed batch before its responses are sent."""
+    """The controller for one leader epoch. `publish(delta, image)` precedes the responses of each committed batch."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class ActiveController:
             return Decision(None, (), timers)
 
         def no_op() -> Decision[None, Message]:
-            """As in Kafka, a record every `metadata.max.idle.interval.ms` shows that the controller is alive."""
+            """Write a no-op every `metadata.max.idle.interval.ms`, as Kafka does, to show that the controller lives."""
             return Decision(None, [NoOpRecord()], [SetTimer("no-op", max_idle_interval_ms, no_op)])
 
         def remove_tokens() -> Decision[None, Message]:
@@ -137,12 +137,15 @@ class ActiveController:
             )
         )
         self.execute(lambda: controller.controllers.register_own(activation.registration))
-        if activation.is_first:  # later the broker in this process is alive
+        if activation.is_first:  # in later epochs, the broker in this process is alive
             self.execute(controller.brokers.fence_dead_local)
         return self.execute(first_command)
 
     def submit(self, request: Message, is_direct: bool = False) -> Message | Reply[Message]:
-        """Decide on a request. The response waits for the commit. Raises KafkaError if the whole request fails."""
+        """Handle a controller request.
+
+        The response waits for the commit. Raises KafkaError if the whole request fails.
+        """
         decide = (DIRECT_DECISIONS if is_direct else DECISIONS).get(type(request).__schema__.key)
         if decide is None:
             raise KafkaError(errors.UNSUPPORTED_VERSION, f"the controller does not serve {type(request).__name__}")
@@ -174,5 +177,5 @@ class ActiveController:
 
 
 def not_controller() -> KafkaError:
-    """The error of a node that is not the active controller."""
+    """Return the NOT_CONTROLLER error, for a node that is not the active controller."""
     return KafkaError(errors.NOT_CONTROLLER, info(errors.NOT_CONTROLLER).message)

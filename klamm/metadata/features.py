@@ -34,7 +34,7 @@ METADATA_VERSION_READABLE_MIN = 17
 CORDONED_LOG_DIRS_SINCE = 30
 UNREGISTERED_CONTROLLERS_SINCE = 33
 BOOTSTRAP_SNAPSHOTS_SINCE = 31
-"""The first level of Kafka 4.4, which reads the first feature levels from the bootstrap snapshot."""
+"""The first metadata.version of Kafka 4.4, which reads the initial feature levels from the bootstrap snapshot."""
 
 SUPPORTED: dict[str, VersionRange] = {
     GROUP_VERSION: VersionRange(0, 1),
@@ -86,7 +86,7 @@ _DEFAULTS: Final[Mapping[str, tuple[tuple[int, int], ...]]] = {
     STREAMS_VERSION: ((29, 1),),
     TRANSACTION_VERSION: ((24, 2),),
 }
-"""Feature -> (lowest metadata.version, initial level of a cluster with it)."""
+"""For each feature, its steps as (minimum metadata.version, initial level in a new cluster)."""
 
 DEPENDENCIES: Final[Mapping[tuple[str, int], Mapping[str, int]]] = {(ELR_VERSION, 1): {METADATA_VERSION: 23}}
 """(feature, level) -> the minimum levels of other features (KIP-1022)."""
@@ -96,7 +96,7 @@ _CHANGES_RECORDS: Final = frozenset((7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33))
 
 
 def default_levels(metadata_version: int) -> dict[str, int]:
-    """The levels of a new cluster with `metadata_version`, except features at level 0."""
+    """Return the non-zero feature levels of a new cluster with `metadata_version`."""
     levels = {METADATA_VERSION: metadata_version}
     for name, steps in _DEFAULTS.items():
         reached = [level for since, level in steps if metadata_version >= since]
@@ -106,13 +106,13 @@ def default_levels(metadata_version: int) -> dict[str, int]:
 
 
 def levels_of_new_cluster(chosen: Mapping[str, int]) -> dict[str, int]:
-    """The chosen levels, and the defaults of the chosen metadata.version (or the newest one) for the others."""
+    """Complete the `chosen` levels with the defaults for their metadata.version, or for the newest one."""
     levels = {**default_levels(chosen.get(METADATA_VERSION, METADATA_VERSION_LATEST)), **chosen}
     return dict(sorted(levels.items(), key=lambda item: (item[0] != METADATA_VERSION, item[0])))
 
 
 def metadata_version_of(release: str) -> int:
-    """The level for "4.1-IV0", or the newest level of a release for "4.1" or "4.1.2". Raises ValueError."""
+    """Return the level for "4.1-IV0", or the newest level of a release for "4.1" or "4.1.2". Raises ValueError."""
     version = ".".join(release.split(".")[:2])
     supported = (item for item in VERSION_NAMES.items() if item[0] <= METADATA_VERSION_LATEST)
     levels = [level for level, name in supported if version in (name, name.partition("-")[0])]
@@ -123,18 +123,18 @@ def metadata_version_of(release: str) -> int:
 
 
 def level_name(metadata_version: int) -> str:
-    """The name of a level, such as "4.1-IV0", or the number if klamm does not know it."""
+    """Return a level's name, such as "4.1-IV0", or its number if klamm does not know it."""
     return VERSION_NAMES.get(metadata_version, str(metadata_version))
 
 
 def is_lossless(metadata_version: int, other: int) -> bool:
-    """Whether metadata.version can change between two levels, in both directions, without loss of metadata."""
+    """Return whether metadata.version can move between two levels in both directions without losing metadata."""
     low, high = sorted((metadata_version, other))
     return not any(low < level <= high for level in _CHANGES_RECORDS)
 
 
 def unmet_dependency(name: str, level: int, levels: Mapping[str, int]) -> str | None:
-    """Why the feature cannot have that level if the others have `levels`; None if it can (KIP-1022)."""
+    """Return which dependency prevents a feature level, given the other `levels`, or None (KIP-1022)."""
     for needed, needed_level in DEPENDENCIES.get((name, level), {}).items():
         if levels.get(needed, 0) < needed_level:
             return f"{name} could not be set to {level} because it depends on {needed} level {needed_level}"
@@ -142,7 +142,7 @@ def unmet_dependency(name: str, level: int, levels: Mapping[str, int]) -> str | 
 
 
 def reason_not_readable(metadata_version: int) -> str | None:
-    """Why klamm cannot read the metadata of a cluster at that level; None if it can."""
+    """Return why klamm cannot read metadata at this level, or None if it can."""
     if METADATA_VERSION_READABLE_MIN <= metadata_version <= METADATA_VERSION_LATEST:
         return None
     low, high = level_name(METADATA_VERSION_READABLE_MIN), level_name(METADATA_VERSION_LATEST)
@@ -150,7 +150,7 @@ def reason_not_readable(metadata_version: int) -> str | None:
 
 
 def reason_not_writable(metadata_version: int) -> str | None:
-    """Why klamm cannot be the active controller of a cluster at that level; None if it can."""
+    """Return why klamm cannot be the active controller at this level, or None if it can."""
     if METADATA_VERSION_WRITABLE_MIN <= metadata_version <= METADATA_VERSION_LATEST:
         return None
     low, high = level_name(METADATA_VERSION_WRITABLE_MIN), level_name(METADATA_VERSION_LATEST)
@@ -158,7 +158,7 @@ def reason_not_writable(metadata_version: int) -> str | None:
 
 
 def unsupported_level(levels: Mapping[str, int]) -> str | None:
-    """Which of a cluster's levels klamm does not support; None if it supports all."""
+    """Return a message about the first of `levels` that klamm does not support, or None."""
     for name, level in levels.items():
         supported = SUPPORTED.get(name, VersionRange(0, 0))
         if not supported.min_version <= level <= supported.max_version:
@@ -172,45 +172,45 @@ BOOTSTRAP: Final[Mapping[str, int]] = default_levels(METADATA_VERSION_LATEST)
 
 
 KLAMM_FEATURE: Final = "klamm"
-"""Tells klamm from Kafka. A node lists it in ApiVersions, but only for a client whose software is `ASKING_SOFTWARE`."""
+"""A pseudo-feature that tells klamm from Kafka. ApiVersions lists it only to clients named `ASKING_SOFTWARE`."""
 ASKING_SOFTWARE: Final = "klamm-cluster"
 _LEAVING: Final = "klamm.leaving."
 
 
 def leaving_setting(node_id: int) -> str:
-    """The default setting of all brokers that marks a node which a hand-over replaces.
+    """Return the name of the cluster-wide broker config that marks a node as being replaced by a hand-over.
 
-    The id is in the name, because Kafka shows the names of settings that it does not know, but not their values.
+    The id is part of the name, because Kafka shows the names of unknown configs but hides their values.
     """
     return f"{_LEAVING}{node_id}"
 
 
 def leaving_ids(defaults: Iterable[str]) -> set[int]:
-    """The marked nodes, from the names of the defaults of all brokers."""
+    """Return the ids of the nodes marked by `leaving_setting`, given the names of the cluster-wide broker configs."""
     ids = (name.removeprefix(_LEAVING) for name in defaults if name.startswith(_LEAVING))
     return {int(text) for text in ids if text.isascii() and text.isdigit()}
 
 
 def is_delegation_token_supported(metadata_version: int) -> bool:
-    """Whether there are records for delegation tokens: from 3.6-IV2 on."""
+    """Return whether delegation token records exist at this level (3.6-IV2 and later)."""
     return metadata_version >= 14
 
 
 def is_elr_supported(metadata_version: int) -> bool:
-    """Whether the records have fields for eligible leader replicas (KIP-966): from 4.0-IV1 on."""
+    """Return whether records have fields for eligible leader replicas (KIP-966, 4.0-IV1 and later)."""
     return metadata_version >= 23
 
 
 def is_cordoned_log_dirs_supported(metadata_version: int) -> bool:
-    """Whether registrations have the log directories that get no new replicas (KIP-1066): from 4.3-IV0 on."""
+    """Return whether broker registrations list cordoned log directories (KIP-1066, 4.3-IV0 and later)."""
     return metadata_version >= CORDONED_LOG_DIRS_SINCE
 
 
 def is_acl_address_range_supported(metadata_version: int) -> bool:
-    """Whether the host of an ACL can be a range of addresses: from 4.4-IV1 on."""
+    """Return whether an ACL's host can be a CIDR range (4.4-IV1 and later)."""
     return metadata_version >= 32
 
 
 def is_unregistering_controllers_supported(metadata_version: int) -> bool:
-    """Whether registrations of controllers can be removed (KIP-1312): from 4.4-IV2 on."""
+    """Return whether controllers can be unregistered (KIP-1312, 4.4-IV2 and later)."""
     return metadata_version >= UNREGISTERED_CONTROLLERS_SINCE

@@ -1,7 +1,7 @@
-"""Builds the image from committed batches, on every node, and calls the publishers in the order of the log.
+"""Builds the metadata image from committed batches on every node, and calls the publishers in log order.
 
-The active controller passes on the images that it has built itself; other nodes read the batches from their log. The
-records of a transaction take effect at its end.
+The active controller passes in the images that it has already built. Other nodes read the batches from their log. The
+records of a transaction take effect when it ends.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Publisher = Callable[[MetadataDelta, MetadataImage], None]
 
 
 class MetadataLoader:
-    """`image` is the committed metadata. It is replaced as a whole, never modified."""
+    """Holds the committed metadata in `image`, which is replaced on every change and never modified."""
 
     def __init__(self) -> None:
         self.image = EMPTY
@@ -92,7 +92,7 @@ class MetadataLoader:
 
 
 def _readable(image: MetadataImage) -> MetadataImage:
-    """Raises ProtocolError for a metadata.version that may have records unknown to klamm."""
+    """Return `image`, or raise ProtocolError if its metadata.version may have records that klamm does not know."""
     reason = features.reason_not_readable(image.metadata_version) if image.features else None
     if reason is not None:
         raise ProtocolError(reason)

@@ -1,7 +1,7 @@
-"""Replays the metadata log: applies its batches to an image, and reads everything that a node has on disk at its start.
+"""Replays the metadata log: applies its batches to an image, and loads the snapshot and log at startup.
 
-The records of a transaction are applied at its end. A transaction without an end is reported and its records are
-dropped, as the next controller aborts it (KIP-868).
+The records of a transaction are applied when it ends. An unfinished transaction is reported and its records are
+dropped, because the next controller aborts it (KIP-868).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class LogReplay:
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, snapshot: Snapshot) -> None:
         """Start from a snapshot. Raises ProtocolError.
 
-        The records of the bootstrap snapshot do not count: the first controller writes them into the log.
+        The bootstrap snapshot's records are skipped, because the first controller writes them to the log.
         """
         if snapshot_id != BOOTSTRAP_SNAPSHOT_ID:
             for record in snapshot.records:
@@ -49,7 +49,7 @@ class LogReplay:
         self.offset, self.epoch = snapshot_id.offset - 1, snapshot_id.epoch
 
     def add_batch(self, batch: records.Batch) -> None:
-        """Raises ProtocolError for an unknown record: without it the image would be wrong."""
+        """Apply a batch. Raises ProtocolError for an unknown record, because skipping it would corrupt the image."""
         if batch.last_offset <= self.offset:
             return
         if not batch.is_control:
@@ -59,7 +59,7 @@ class LogReplay:
         self.offset, self.epoch = batch.last_offset, batch.partition_leader_epoch
 
     def build(self) -> MetadataImage:
-        """The image of all records so far, except those of an open transaction. Later records apply to a new delta."""
+        """Return the image of all records so far, except an open transaction's, and start a new delta."""
         offset, epoch = self._before_transaction if self.is_transaction_open else (self.offset, self.epoch)
         image = self.delta.build(offset, epoch)
         self.delta = MetadataDelta(image)
@@ -93,7 +93,7 @@ def decode_record_at(record: records.Record) -> Message:
 
 
 def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
-    """The batches from the one with `offset` to the end of the log, committed or not."""
+    """Yield the batches from the one that contains `offset` to the log end, committed or not."""
     while offset < log.log_end_offset:
         data = log.read(offset, _READ_BYTES, max_offset=log.log_end_offset, copied=True).data
         for batch in records.batches(data):
@@ -102,10 +102,10 @@ def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
 
 
 class ReplayedLog(NamedTuple):
-    """The metadata on disk. `snapshots`: sizes in bytes by id, oldest first.
+    """The metadata found on disk at startup. `snapshots` maps snapshot ids to sizes in bytes, oldest first.
 
-    `replay` contains what is known to be committed: the newest snapshot and, if this replica is the only voter at the
-    end of the log (`is_whole`), the whole log.
+    `replay` has what is known to be committed. That is the newest snapshot, plus the whole log if this replica is the
+    only voter at the log end (`is_whole`).
     """
 
     replay: LogReplay
@@ -116,9 +116,9 @@ class ReplayedLog(NamedTuple):
 
 
 def _ends_after(snapshot_id: OffsetAndEpoch, log: PartitionLog) -> bool:
-    """Whether the snapshot ends after the log: a crash truncated the log, or came before the snapshot replaced it.
+    """Return whether the snapshot ends after the log, as when a crash truncated the log or interrupted its replacement.
 
-    Such a log is deleted, as in Kafka: the leader, too, may have only a snapshot for the missing part.
+    As in Kafka, such a log is deleted, because the leader too may have only a snapshot for the missing part.
     """
     epoch = log.epochs.latest_epoch
     if epoch < 0:  # without records only the offset is known
@@ -127,7 +127,7 @@ def _ends_after(snapshot_id: OffsetAndEpoch, log: PartitionLog) -> bool:
 
 
 def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: int, directory_id: bytes) -> ReplayedLog:
-    """Read everything in the log's directory. `history` gets the voters. Raises ProtocolError."""
+    """Load the newest snapshot and the log after it, and add the voter sets to `history`. Raises ProtocolError."""
     replay = LogReplay()
     remove_unfinished(disk, log.directory)
     names = find_snapshots(disk, log.directory)

@@ -1,7 +1,7 @@
-"""This node's replica of `__cluster_metadata-0`: executes the effects of the Raft core.
+"""This node's replica of `__cluster_metadata-0`: feeds inputs to the Raft core and executes its effects.
 
-Effects are executed in order, including those of a step that begins while earlier ones are being executed. All appends
-of one turn of the event loop share a sync. The core gets its result as an input of its own, never during an append.
+Effects are executed in order, even if executing one starts another step. All appends of one event loop iteration share
+a sync. The core learns of the finished sync through a separate input, never during an append.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ RECORDS_PER_BATCH_MAX = 20_000
 
 
 def metadata_log_config(segment_bytes: int = 1 << 30, segment_ms: int = 604_800_000) -> LogConfig:
-    """`metadata.log.segment.bytes` and `.ms`. There is no retention: `snapshots.py` deletes old segments."""
+    """Return the metadata log's config for `metadata.log.segment.bytes` and `metadata.log.segment.ms`.
+
+    Retention is off, because `snapshots.py` deletes old segments.
+    """
     return LogConfig(
         {
             "max.message.bytes": BATCH_SIZE_BYTES_MAX,
@@ -66,7 +69,7 @@ def metadata_log_config(segment_bytes: int = 1 << 30, segment_ms: int = 604_800_
 
 
 class ReplicaEffects(Protocol):
-    """Executes the effects that only several replicas need: `replication.py`."""
+    """Executes the effects that only occur with several replicas. Implemented in `replication.py`."""
 
     @property
     def traffic(self) -> list[Traffic]: ...
@@ -93,7 +96,7 @@ class MetadataLog:
         self._effects: deque[Effect] = deque()
         self._is_performing = False
         self._is_waiting = False
-        """The first effect has met a file in use. The others depend on it, so all wait, as for a slow disk."""
+        """Whether the first effect is blocked by a file in use. Later effects depend on it, so they all wait."""
         self._is_sync_wanted = False
         self._is_closed = False
         self._timer: Timer | None = None
@@ -145,7 +148,7 @@ class MetadataLog:
         return self.end_offset
 
     def close(self) -> None:
-        """Send and write nothing else. The caller closes the files, which syncs them."""
+        """Stop sending and writing. The caller closes the files, which syncs them."""
         self._is_closed = True
         self._effects.clear()
         if self._timer is not None:
@@ -182,7 +185,7 @@ class MetadataLog:
         except KafkaError as error:
             self._is_performing = False
             self._effects.clear()  # they depend on the failed effect
-            # For the core these records are in the log. A controller whose log lacks them must not continue.
+            # The core believes that these records are in the log, so this controller must not continue.
             self._cannot_write(error)
             raise
         finally:
@@ -197,7 +200,7 @@ class MetadataLog:
                 self.sync_soon()
 
     def _set_timer(self) -> None:
-        """Step with a Tick at the core's deadline."""
+        """Schedule a Tick for the core's next deadline."""
         deadline_ms = self.raft.deadline_ms
         if self._timer is not None:
             if self._timer_ms == deadline_ms:
@@ -246,7 +249,7 @@ class MetadataLog:
         self.sync_soon()
 
     def sync_soon(self) -> None:
-        """Sync everything that this turn of the event loop appends."""
+        """Schedule one sync for everything that this event loop iteration appends."""
         if not self._is_sync_wanted:
             self._is_sync_wanted = True
             self._clock.call_soon(self._sync)

@@ -1,7 +1,7 @@
-"""The metadata of one node for the server: the image, its publishers, and the quorum.
+"""The server's entry point to the metadata: this node's image, its publishers, and the Raft quorum.
 
-Every node reads the metadata log. The leader of the quorum is also the active controller. A node that is the only voter
-has everything that is committed in its own log, elects itself, and writes the first records of an empty log.
+Every node reads the metadata log, and the quorum's leader is also the active controller. A sole voter has all committed
+records in its own log, so it elects itself at startup. If the log is empty, it then writes the first records.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _RESIGN_TIMEOUT_MS = 2000.0
 
 
 class MetadataNode:
-    """This node's replica of the metadata. `log_dirs` are open, and are closed by the caller."""
+    """This node's replica of the metadata. The caller opens `log_dirs` before, and closes them afterwards."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class MetadataNode:
         self.active: ActiveController | None = None
         """The controller while this node leads the quorum."""
         self.incarnation_id = entropy.uuid()
-        """New with every start of the node."""
+        """A random id that changes with every startup."""
         self._settings = settings
         self._log_dirs = log_dirs
         self._rules = rules
@@ -87,7 +87,7 @@ class MetadataNode:
         self._failure_listener: Callable[[str], None] = lambda reason: _logger.critical("%s", reason)
         self._leader_listeners: list[Callable[[], None]] = []
         self.is_caught_up = False
-        """Whether this node has once read everything up to its leader's high watermark."""
+        """Whether this node has reached its leader's high watermark at least once."""
         self._moved: asyncio.Future[None] | None = None
         self._activated: Reply[None] | None = None
         self._has_started_alone = False
@@ -95,7 +95,7 @@ class MetadataNode:
         self._history = QuorumHistory()
         self._replication: MetadataReplication | None = None
 
-    # -- start and end --
+    # -- startup and shutdown --
 
     @property
     def image(self) -> MetadataImage:
@@ -114,13 +114,13 @@ class MetadataNode:
 
     @property
     def voter_ports(self) -> dict[str, int]:
-        """By listener name, the ports at which the voter set has this node. Known after `replay`."""
+        """This node's ports in the voter set, by listener name. Known after `replay`."""
         return {each.name: each.port for each in self._history.voters.endpoints(self.storage.node_id)}
 
     def replay(self) -> None:
-        """Read the log. `image` then has what is known to be committed. Writes nothing.
+        """Read the log without writing anything. `image` then has the metadata that is known to be committed.
 
-        Raises StorageError, ProtocolError, OSError.
+        Raises StorageError, ProtocolError or OSError.
         """
         self._history = QuorumHistory(VoterSet.of(self._settings.static_voters))
         self._replayed = read_log(self.storage, self._settings, self._log_dirs, self._history)
@@ -136,9 +136,9 @@ class MetadataNode:
         self._settings = self._settings._replace(controller_endpoints=controller_endpoints)
 
     async def start(self) -> None:
-        """Join the quorum. A node that is the only voter returns once it leads, others return at once.
+        """Join the quorum. A sole voter returns once it is the active controller. Other nodes return immediately.
 
-        Raises StorageError, ProtocolError (an unreadable log), KafkaError, OSError.
+        Raises StorageError, ProtocolError (for an unreadable log), KafkaError or OSError.
         """
         if self._replayed is None:
             self.replay()
@@ -180,7 +180,7 @@ class MetadataNode:
             await asyncio.shield(self._moved)  # cancelling one waiter must not cancel the others
 
     async def resign(self) -> None:
-        """Stop leading, and wait a while for another leader. A single voter does not wait."""
+        """Stop leading, and wait up to _RESIGN_TIMEOUT_MS for a new leader. A sole voter does not wait."""
         if self.is_alone or not self._settings.quorum.can_become_voter:
             return
         from klamm.metadata.raft.replica_events import Shutdown
@@ -209,7 +209,7 @@ class MetadataNode:
         self.log.close()
 
     def close(self) -> None:
-        """Stop. Pending commands fail with NOT_CONTROLLER. The log is closed with `log_dirs`."""
+        """Shut down cleanly. Pending commands fail with NOT_CONTROLLER. The log's files are closed with `log_dirs`."""
         self._deactivate()
         self.snapshots.close(self.image)
         self.log.close()
@@ -238,7 +238,7 @@ class MetadataNode:
             try:
                 self._loader.read(self.log.log, high_watermark)
             except Exception as error:
-                # Without this record the image would be wrong.
+                # Skipping the record would corrupt the image.
                 self._fail(f"cannot read the metadata log: {error}")
                 raise
             if self._epoch_start is not None and high_watermark > self._epoch_start:
@@ -264,7 +264,7 @@ class MetadataNode:
         if became.role is Role.LEADER and isinstance(state, Leader) and state.epoch == became.epoch:
             self._epoch_start = state.epoch_start_offset
             if self.is_alone:
-                # Everything in its log is committed, so it is active at once.
+                # A sole voter's whole log is committed, so it becomes active immediately.
                 if self._activated is None:
                     self._activated = Reply()
                 self._loader.read(self.log.log, state.epoch_start_offset)
@@ -275,7 +275,7 @@ class MetadataNode:
     # -- the active controller --
 
     def _activate(self) -> None:
-        """Start the controller: everything before this node's epoch is committed and in the image."""
+        """Start the active controller, once everything before this node's epoch is committed and in the image."""
         self._epoch_start = None
         storage, settings = self.storage, self._settings
         bootstrap = read_bootstrap_records(self._log_dirs, settings) if not self.image.features else []
@@ -332,7 +332,7 @@ class MetadataNode:
             active.close()
 
     def own_registration(self) -> ControllerRegistration:
-        """This node's registration as a controller (KIP-919)."""
+        """Return this node's controller registration (KIP-919)."""
         listeners = {endpoint.name: endpoint for endpoint in self._settings.controller_endpoints}
         return ControllerRegistration(self.storage.node_id, self.incarnation_id, listeners, features.SUPPORTED)
 
@@ -365,9 +365,9 @@ class MetadataNode:
         return self.log.raft.kraft_version
 
     def submit(self, request: Message, is_direct: bool = False) -> Message | Reply[Message]:
-        """Serve a request to the controller. Raises KafkaError if the whole request fails, or with NOT_CONTROLLER.
+        """Handle a controller request. Raises KafkaError if the whole request fails, or with NOT_CONTROLLER.
 
-        `is_direct`: a client has sent it to the controller's listener.
+        `is_direct` means that a client sent the request straight to the controller listener.
         """
         if self.active is None:
             raise not_controller()
@@ -381,18 +381,18 @@ class MetadataNode:
 
     @property
     def tokens(self) -> TokenControl:
-        """Decides on delegation tokens, with `execute`. Raises KafkaError NOT_CONTROLLER."""
+        """The controller's delegation token commands, for use with `execute`. Raises KafkaError NOT_CONTROLLER."""
         if self.active is None:
             raise not_controller()
         return self.active.controller.tokens
 
     def quorum_request(self, request: Message, listener_name: str) -> Reply[Message]:
-        """Serve a request of another replica, or one about the voters. Raises KafkaError."""
+        """Handle a Raft request from another replica, or a request to change the voters. Raises KafkaError."""
         replication = self._replication or self._replicate()
         return replication.request(request, listener_name)
 
     def describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
-        """The state of the metadata quorum (KIP-595)."""
+        """Return the state of the metadata quorum (KIP-595)."""
         with importing():
             from klamm.metadata.quorum_description import describe_quorum
 

@@ -1,4 +1,4 @@
-"""The start of a metadata node: its settings, its log, and the Raft core with the state that the files contain."""
+"""Startup of a node's metadata: its settings, opening its log, and creating the Raft core from the files."""
 
 from __future__ import annotations
 
@@ -49,12 +49,12 @@ if TYPE_CHECKING:
 
 
 class MetadataSettings(NamedTuple):
-    """Plain values of the configuration. Times in ms.
+    """The metadata settings from the node's config, as plain values.
 
-    `controller_endpoints`: the node's controller listeners; may be empty. `static_voters` are those of
-    `controller.quorum.voters`; if empty, the log directory contains the voters. `bootstrap_servers` are those of
-    `controller.quorum.bootstrap.servers`. `static_configs`: the node's values of min.insync.replicas and
-    unclean.leader.election.enable. With `max_idle_interval_ms` 0 the controller writes no no-op records.
+    `controller_endpoints` are the node's controller listeners, and may be empty. `static_voters` is
+    `controller.quorum.voters`. If it is empty, the voters come from the metadata log. `bootstrap_servers` is
+    `controller.quorum.bootstrap.servers`. `static_configs` has the node's values of min.insync.replicas and
+    unclean.leader.election.enable. A `max_idle_interval_ms` of 0 disables no-op records.
     """
 
     topic_defaults: TopicDefaults = TopicDefaults()
@@ -75,7 +75,7 @@ class MetadataSettings(NamedTuple):
 
 
 def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, history: QuorumHistory) -> ReplayedLog:
-    """Open and read the metadata log. `history` gets its voters. Raises StorageError, ProtocolError."""
+    """Open and replay the metadata log, and add its voters to `history`. Raises StorageError or ProtocolError."""
     directory = metadata_directory(log_dirs, settings.metadata_dir)
     if not has_metadata(directory):
         _check_empty_log(storage, settings, log_dirs, directory)
@@ -91,11 +91,11 @@ def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, hi
 
 
 def _check_empty_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, directory: LogDir) -> None:
-    """Raises StorageError, before the log is created, if it must not begin empty."""
+    """Raise StorageError if starting with an empty metadata log is unsafe. Runs before the log is created."""
     path = f"{directory.path}/{METADATA_PARTITION_DIR}"
     voter_ids = [voter.node_id for voter in settings.static_voters]
     if voter_ids != [storage.node_id] and (voter_ids or _has_other_servers(settings)):
-        # Other controllers can fill it. But a second log would keep the first one from being used again.
+        # Other controllers can refill the log. But if it is only misplaced, a new one would shadow it for good.
         known, accept = directory.read_checkpoint(checkpoint.RECOVERY_POINT), f"{directory.path}/{ACCEPT_LOSS}"
         if known and (METADATA_TOPIC, 0) not in known and not any(map(log_dirs.disk.exists, (path, accept))):
             raise StorageError(
@@ -128,13 +128,13 @@ def _no_voters(storage: Storage, directory: LogDir) -> str:
 
 
 def _has_other_servers(settings: MetadataSettings) -> bool:
-    """Whether a bootstrap server is another node. Controllers on different hosts often use the same port."""
+    """Return whether any bootstrap server is another node. Controllers on different hosts often share a port."""
     own = settings.controller_endpoints
     return not all(any(_is_at(server, endpoint) for endpoint in own) for server in settings.bootstrap_servers)
 
 
 def _is_at(server: tuple[str, int], own: Endpoint) -> bool:
-    """Whether the address alone shows that `server` is this node's listener `own`."""
+    """Return whether the address alone shows that `server` is this node's listener `own`."""
     host, port = server
     is_here = host in LOOPBACK and (own.host in LOOPBACK or not own.host.startswith("127."))
     return port == own.port and (host == own.host or is_here)
@@ -148,7 +148,7 @@ def create_raft(
     snapshots: Mapping[OffsetAndEpoch, int],
     entropy: Entropy,
 ) -> Raft:
-    """The Raft core with the state of the log and quorum-state. Raises StorageError."""
+    """Create the Raft core from the log and the quorum-state file. Raises StorageError."""
     path = f"{log.directory}/{election_state.FILE}"
     election = ElectionState(0)
     try:
@@ -171,9 +171,9 @@ def create_raft(
 
 
 def read_bootstrap_records(log_dirs: LogDirs, settings: MetadataSettings) -> Sequence[Message]:
-    """The records with which the first controller begins an empty log.
+    """Return the records that the first controller writes to an empty log.
 
-    Since Kafka 4.4 they are in the bootstrap snapshot of the metadata log, before that in bootstrap.checkpoint.
+    Since Kafka 4.4 they are in the metadata log's bootstrap snapshot. Earlier releases use bootstrap.checkpoint.
     """
     directory = metadata_directory(log_dirs, settings.metadata_dir).path
     for path in (bootstrap_snapshot(directory), f"{directory}/{BOOTSTRAP_FILE}"):
@@ -183,7 +183,7 @@ def read_bootstrap_records(log_dirs: LogDirs, settings: MetadataSettings) -> Seq
 
 
 def check_metadata_version(image: MetadataImage, bootstrap: Sequence[Message]) -> None:
-    """Raises StorageError if klamm cannot write records at the cluster's metadata.version."""
+    """Raise StorageError if klamm cannot write records at the cluster's metadata.version."""
     level = image.metadata_version
     for record in bootstrap:
         if isinstance(record, FeatureLevelRecord) and record.name == features.METADATA_VERSION:

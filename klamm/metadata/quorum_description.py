@@ -20,7 +20,7 @@ Partition = Topic.PartitionData
 def describe_quorum(
     request: DescribeQuorumRequest, raft: Raft, monotonic_ms: float, now_ms: int
 ) -> DescribeQuorumResponse:
-    """Only `__cluster_metadata-0` has a quorum: other partitions are unknown.
+    """Build the DescribeQuorum response. Any partition other than `__cluster_metadata-0` is unknown.
 
     As in Kafka, the leader's own row has the current time as its last fetch and last caught-up time.
     """
@@ -56,7 +56,7 @@ def describe_quorum(
 
 
 def is_for_quorum(request: DescribeQuorumRequest) -> bool:
-    """Whether the request is for `__cluster_metadata-0` only, the partition with a quorum."""
+    """Return whether the request asks for exactly `__cluster_metadata-0`, the only partition with a quorum."""
     topics = request.topics
     if len(topics) != 1 or topics[0].topic_name != CLUSTER_METADATA:
         return False
@@ -64,7 +64,7 @@ def is_for_quorum(request: DescribeQuorumRequest) -> bool:
 
 
 def describe_unknown(request: DescribeQuorumRequest) -> Work[DescribeQuorumResponse]:
-    """The response for partitions without a quorum, which are reported as unknown."""
+    """Build a response that reports every requested partition as unknown."""
     response = _response([])
     pace = Pace()
     for topic in request.topics:
@@ -89,7 +89,7 @@ def _row(replica: Progress, raft: Raft, since_epoch_ms: float, now_ms: int) -> R
 
 
 def _time_ms(monotonic_ms: float, since_epoch_ms: float) -> int:
-    """The time since the Unix epoch; -1 for minus infinity."""
+    """Convert a monotonic time to Unix time, or to -1 if it is minus infinity (never)."""
     return -1 if math.isinf(monotonic_ms) else int(monotonic_ms + since_epoch_ms)
 
 

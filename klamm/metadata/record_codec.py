@@ -1,6 +1,6 @@
-"""Encodes metadata records as values of log records: three unsigned varints (frame version 1, type, version), the body.
+"""Encodes and decodes metadata records: three unsigned varints (frame version 1, type, version), then the body.
 
-All versions of all types can be read. The finalized metadata.version determines the written versions.
+All versions of all types can be read. The finalized metadata.version determines which versions are written.
 """
 
 from __future__ import annotations
@@ -56,12 +56,14 @@ VERSIONS: dict[type[Message], tuple[tuple[int, int], ...]] = {
     m.PartitionRecord: _PARTITION,
     m.PartitionChangeRecord: _PARTITION,
 }
-"""Record type -> (lowest metadata.version, written version), newest first. Otherwise version 0 is written, except for
-BrokerRegistrationChangeRecord."""
+"""For each record type, its (minimum metadata.version, record version), newest first.
+
+All other types are written in version 0, except BrokerRegistrationChangeRecord.
+"""
 
 
 def record_version(record: Message, metadata_version: int) -> int:
-    """The version in which a controller writes `record` at level `metadata_version`."""
+    """Return the version in which a controller writes `record` at level `metadata_version`."""
     if type(record) is m.BrokerRegistrationChangeRecord:
         return _registration_change_version(record)
     for since, version in VERSIONS.get(type(record), ()):
@@ -71,7 +73,7 @@ def record_version(record: Message, metadata_version: int) -> int:
 
 
 def _registration_change_version(record: m.BrokerRegistrationChangeRecord) -> int:
-    """The lowest version with all fields that are set, as in Kafka."""
+    """Return the lowest version that has all fields that are set, as in Kafka."""
     if record.cordoned_log_dirs is not None:
         return 3
     if record.log_dirs:
@@ -80,7 +82,7 @@ def _registration_change_version(record: m.BrokerRegistrationChangeRecord) -> in
 
 
 def encode_record(record: Message, version: int) -> bytes:
-    """The value of the log record."""
+    """Encode a metadata record as the value of a log record."""
     # The frame version, type (up to 28) and version are below 128, so each varint has one byte.
     parts: list[bytes | bytearray | memoryview] = [bytes((FRAME_VERSION, record.__schema__.key, version))]
     record.encode_to(parts, version)
@@ -88,7 +90,7 @@ def encode_record(record: Message, version: int) -> bytes:
 
 
 def decode_record(value: bytes | None) -> tuple[Message, int]:
-    """(record, its version). Raises ProtocolError for a frame, type or version that Kafka does not know."""
+    """Decode a value into (record, version). Raises ProtocolError for an unknown frame, type or version."""
     if not value:
         raise ProtocolError("a metadata record has no value")
     try:
@@ -114,7 +116,7 @@ def decode_record(value: bytes | None) -> tuple[Message, int]:
 def data_batch(
     messages: Iterable[Message], metadata_version: int, *, base_offset: int, leader_epoch: int, timestamp_ms: int
 ) -> bytes:
-    """One batch of metadata records, as the leader appends it."""
+    """Build a batch of metadata records, as the leader appends it."""
     rows = [
         records.Record(
             base_offset + i, timestamp_ms, None, encode_record(message, record_version(message, metadata_version))
@@ -127,7 +129,7 @@ def data_batch(
 def control_batch(
     messages: Iterable[tuple[int, Message]], *, base_offset: int, leader_epoch: int, timestamp_ms: int
 ) -> bytes:
-    """One batch of control records, given as (control type id, body)."""
+    """Build a batch of control records, each given as (control type id, body)."""
     rows = [
         records.Record(base_offset + i, timestamp_ms, records.control_key(type_id), message.encode(0))
         for i, (type_id, message) in enumerate(messages)

@@ -57,7 +57,7 @@ _READ_ERROR_INTERVAL_MS = 30_000.0
 
 
 class MetadataReplication:
-    """`replaced(id, snapshot)` is called when a fetched snapshot has replaced the log."""
+    """Replicates the metadata log. `replaced(id, snapshot)` is called when a fetched snapshot has replaced the log."""
 
     def __init__(
         self,
@@ -78,14 +78,14 @@ class MetadataReplication:
         self._pending: dict[int, Reply[Message]] = {}
         self._request_id = 0
         self._refused_by: set[Node] = set()
-        """Replicas that were logged for it."""
+        """The replicas whose authorization failure has already been logged."""
         self._next_read_error_ms = -math.inf
         self._part: File | None = None
         self._loaded: tuple[OffsetAndEpoch, Snapshot] | None = None
 
     @property
     def traffic(self) -> list[Traffic]:
-        """That of the channels to other replicas."""
+        """The traffic counters of the channels to other replicas."""
         return [channel.traffic for channel in self._channels_by_address.values()]
 
     def close(self) -> None:
@@ -240,7 +240,7 @@ class MetadataReplication:
                 self._close_part()
                 disk.remove(path + _PART_SUFFIX)
                 self._part = disk.open(path + _PART_SUFFIX, create=True)
-            if self._part is not None:  # otherwise this is repeated, as the file was in use
+            if self._part is not None:  # None on a retry after the file was in use
                 self._part.pwrite(effect.data, effect.position)
                 if not effect.is_last:
                     return
@@ -277,7 +277,7 @@ def _kraft_versions(response: ApiVersionsResponse) -> m.ApiVersionsResponse:
 
 
 def _unknown_partitions(request: FetchSnapshotRequest) -> FetchSnapshotResponse:
-    """The response for other topics and partitions: each row has the error, as in Kafka."""
+    """Build the response for other topics and partitions, with the error in each row, as in Kafka."""
     of: Any = FetchSnapshotResponse.TopicSnapshot
     topics = [
         of(

@@ -13,7 +13,7 @@ from klamm.metadata.scram_keys import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
 
 
 def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCredentialRecord:
-    """Raises ValueError, without the password."""
+    """Parse a credential argument into its record. Raises ValueError, whose message never has the password."""
     name, _, rest = text.strip().partition("=")
     if name not in MECHANISMS:
         raise ValueError(f"a SCRAM credential begins with {' or '.join(MECHANISMS)}, not {name[:30]!r}")
@@ -26,7 +26,7 @@ def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCrede
             raise ValueError(f"a part of the credential for {name} is not of the form name=value")
         parts[key.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
     known = ("name", "password", "saltedpassword", "salt", "iterations")
-    if parts.keys() - known:  # they can be the rest of a password with a comma
+    if parts.keys() - known:  # do not name them: they may be the rest of a password with a comma
         raise ValueError(f"unknown parts of a SCRAM credential; expected only {', '.join(known)}")
     if not parts.get("name"):
         raise ValueError("a SCRAM credential needs a name")
@@ -45,7 +45,7 @@ def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCrede
 
 
 def credential_of(mechanism_name: str, user: str, password: str, salt: bytes) -> UserScramCredentialRecord:
-    """The record of a user's password."""
+    """Build the credential record for a user's password."""
     mechanism = MECHANISMS[mechanism_name]
     return _record(mechanism, user, salted_password(mechanism, password, salt, ITERATIONS_MIN), salt, ITERATIONS_MIN)
 

@@ -31,7 +31,7 @@ _RECORDS_PER_BATCH = 2000
 
 
 class Snapshot(NamedTuple):
-    """`kraft_version` is 0 and `voters` None if the file has neither: static voters, bootstrap.checkpoint."""
+    """A snapshot's content. With static voters, and in bootstrap.checkpoint, `kraft_version` is 0 and `voters` None."""
 
     last_contained_log_timestamp: int
     kraft_version: int
@@ -44,7 +44,7 @@ def file_name(snapshot_id: OffsetAndEpoch) -> str:
 
 
 def find_snapshots(disk: Disk, directory: str) -> list[OffsetAndEpoch]:
-    """The snapshots in the directory of the metadata log, oldest first."""
+    """Return the ids of the snapshots in the metadata log's directory, oldest first."""
     matches = (_NAME.match(name) for name in disk.list_directory(directory))
     return sorted(OffsetAndEpoch(int(m[1]), int(m[2])) for m in matches if m is not None)
 
@@ -65,7 +65,7 @@ def encode_snapshot(
     kraft_version: int = 0,
     voters: VoterSet | None = None,
 ) -> bytes:
-    """The content of the file. With `kraft_version` 1, `voters` can be None if this node does not know them yet."""
+    """Encode a snapshot file. With `kraft_version` 1, `voters` is None if this node does not know them yet."""
     header = SnapshotHeaderRecord(version=0, last_contained_log_timestamp=last_contained_log_timestamp)
     control: list[tuple[int, Message]] = [(records.CONTROL_SNAPSHOT_HEADER, header)]
     if kraft_version or voters is not None:
@@ -86,7 +86,7 @@ def encode_snapshot(
 
 
 def decode_snapshot(data: bytes, path: str) -> Snapshot:
-    """Raises ProtocolError for a damaged file, or one without header or footer."""
+    """Parse a snapshot file. Raises ProtocolError if it is damaged or lacks its header or footer."""
     messages: list[Message] = []
     timestamp, kraft_version, voters, footer = None, 0, None, False
     for batch in records.batches(data):

@@ -26,13 +26,16 @@ _logger = logging.getLogger(__name__)
 
 
 _CLOSE_BYTES = 1 << 20
-"""A clean shutdown writes a snapshot if at least this much was logged since the last one (about 15,000 records): it
-makes the next start faster."""
+"""A clean shutdown writes a snapshot if this much (about 15,000 records) was logged since the last one, to speed up the
+next startup.
+"""
 
 
 class SnapshotSettings(NamedTuple):
-    """metadata.log.max.record.bytes.between.snapshots, metadata.log.max.snapshot.interval.ms (0: none by time),
-    metadata.max.retention.bytes and .ms (-1: no limit).
+    """When snapshots are written, and how long they are kept.
+
+    The fields are metadata.log.max.record.bytes.between.snapshots, metadata.log.max.snapshot.interval.ms (0 disables
+    it), and metadata.max.retention.bytes and .ms (-1 means no limit).
     """
 
     record_bytes: int = 20 * 1024 * 1024
@@ -42,7 +45,7 @@ class SnapshotSettings(NamedTuple):
 
 
 class Snapshots:
-    """The snapshots of one log. `unsnapshotted_bytes`: the size of the log after the newest one."""
+    """Writes and expires the metadata log's snapshots. `unsnapshotted_bytes` is the log's size after the newest."""
 
     def __init__(
         self, metadata_log: MetadataLog, settings: SnapshotSettings, clock: Clock, unsnapshotted_bytes: int
@@ -69,12 +72,12 @@ class Snapshots:
             self.write(image)
 
     def on_replaced(self) -> None:
-        """A fetched snapshot has replaced the log."""
+        """Reset the size and time since the last snapshot, after a fetched snapshot has replaced the log."""
         self._covered_bytes = self._log.size_bytes
         self._last_ms = self._clock.monotonic_ms()
 
     def close(self, image: MetadataImage) -> None:
-        """Write a last snapshot if it is worth it. It is written before the flusher ends, and nothing is deleted."""
+        """Write a final snapshot if enough was logged. It finishes before the flusher stops, and deletes nothing."""
         self._is_closed = True
         if not self._is_writing and image.offset >= 0 and self._unsnapshotted_bytes() >= _CLOSE_BYTES:
             self.write(image)

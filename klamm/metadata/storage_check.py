@@ -1,6 +1,6 @@
-"""Checks the metadata in the data directories of a node: log, snapshots, quorum-state and partition directories.
+"""Checks a node's metadata for `klamm log verify`: the log, snapshots, quorum-state and partition directories.
 
-Reads the same files as a start, with the same rules, and reports what would prevent the start or exclude a partition.
+It reads the same files as startup, by the same rules, and reports what would make startup fail or exclude a partition.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _NO_START = "Kafka and klamm refuse to start"
 
 
 class StorageChecked(NamedTuple):
-    """The result. `image` is None if the metadata cannot be read. `bad_snapshots` are paths.
+    """The result of `check_storage`. `image` is None if the metadata cannot be read.
 
-    `bad_quorum_state` is the path of an invalid file. `epoch` is that of the last metadata record.
+    `bad_snapshots` and `bad_quorum_state` are paths of invalid files. `epoch` is that of the last metadata record.
     """
 
     image: MetadataImage | None
@@ -75,7 +75,7 @@ def _has_snapshot(disk: Disk, home: DirectoryChecked) -> bool:
 
 
 def _check_missing_log(directories: Sequence[DirectoryChecked], home: DirectoryChecked | None, report: Report) -> None:
-    """Report a metadata log without records that has had some. It may also be in a directory that was not given."""
+    """Report a metadata log that is missing or empty but once had records. It may be in an unlisted directory."""
     for directory in directories:
         was_here = directory.checkpoints.get(RECOVERY_POINT, {}).get((METADATA_TOPIC, 0), 0) > 0
         if was_here or (directory is home and len(directory.partitions) > 1):
@@ -118,7 +118,7 @@ def _check_snapshots(disk: Disk, home: DirectoryChecked, report: Report) -> list
 
 
 def _check_offsets(data: bytes) -> None:
-    """Raises ProtocolError unless the offsets are consecutive from 0. The checksums do not cover them."""
+    """Raise ProtocolError unless the batch offsets are consecutive from 0. The checksums do not cover them."""
     expected = 0
     for batch in records.batches(data):
         if batch.base_offset != expected:
@@ -149,7 +149,7 @@ def _replay(
         for base_offset in checked.base_offsets:
             path = f"{directory}/{base_offset:020d}{LOG_SUFFIX}"
             if not _replay_segment(disk, path, replay, history):
-                break  # reported by the check of the partition; a start does not read further either
+                break  # the partition check reports it, and startup stops reading here too
     except ProtocolError as error:
         report(Finding(ERROR, "metadata_unreadable", path, str(error), _NO_START, replay.offset + 1))
         return None
@@ -179,7 +179,7 @@ def _replay_segment(disk: Disk, path: str, replay: LogReplay, history: QuorumHis
 
 
 def _check_quorum_state(disk: Disk, home: DirectoryChecked, epoch: int, report: Report) -> bool:
-    """Whether the file must be rewritten."""
+    """Check the quorum-state file, and return whether it must be rewritten."""
     path = f"{home.path}/{METADATA_PARTITION_DIR}/{election_state.FILE}"
     try:
         state = election_state.decode(disk.read(path), path)

@@ -1,8 +1,8 @@
-"""Formats log directories, for `klamm format` and for the first start of a node.
+"""Formats log directories, for `klamm format` and for a node's first startup.
 
-`meta.properties` is written last, so that a partly formatted directory is formatted again. The files are those of
-`kafka-storage format` with `--standalone` or `--initial-controllers`. They have no voter set if the node is not one of
-the first voters, or if `controller.quorum.voters` names the voters.
+`meta.properties` is written last, so that a partly formatted directory is formatted again. The files match those of
+`kafka-storage format` with `--standalone` or `--initial-controllers`. They have no voter set if the node is not an
+initial voter, or if `controller.quorum.voters` names the voters.
 """
 
 from __future__ import annotations
@@ -27,9 +27,12 @@ from klamm.tuples import NamedTuple
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 ACCEPT_LOSS = "klamm.accept-loss"
-"""With a file of this name in a log directory, one start goes on without what is missing. Kafka ignores the file."""
+"""A file with this name in a log directory lets the next startup proceed despite missing data. Kafka ignores it."""
 HANDED_OVER = "klamm.handed-over"
-"""A file of this name is beside the metadata log of a node that has left its cluster. It would come back empty."""
+"""A marker file next to the metadata log of a node that left its cluster in a hand-over.
+
+It blocks a restart, in which the node would come back empty.
+"""
 
 
 class StorageError(Exception):
@@ -47,14 +50,16 @@ class Storage(NamedTuple):
 
 
 class FormatOptions(NamedTuple):
-    """`cluster_id`: None for a random one. `feature_levels` override the levels of a new 4.4 cluster. With a lower
-    metadata.version the other levels are those of a new cluster of that release.
+    """How to format new log directories.
 
-    `controller_endpoints`: the node's controller listeners, for the voter set. `is_standalone` is false if the voters
-    are static (`controller.quorum.voters`) or known to other controllers. `initial_voters` are all voters of a new
-    quorum (KIP-853); if the node is one of them, it gets its directory id from there. `metadata_dir` is one of the log
-    directories, the first if None. `has_static_voters`: `controller.quorum.voters` is set. `is_only_voter`: this node
-    is the only static voter.
+    A `cluster_id` of None means a random one. `feature_levels` overrides the levels of a new 4.4 cluster. With a lower
+    metadata.version, the other levels default to those of that release. `metadata_dir` is one of the log directories,
+    by default the first.
+
+    `controller_endpoints` are the node's controller listeners, for the voter set. `is_standalone` is False if the
+    voters are static or known to other controllers. `initial_voters` are all voters of a new quorum (KIP-853). If the
+    node is among them, it takes its directory id from there. `has_static_voters` means that `controller.quorum.voters`
+    is set, and `is_only_voter` that it names only this node.
     """
 
     node_id: int
@@ -67,9 +72,9 @@ class FormatOptions(NamedTuple):
     is_only_voter: bool = False
     has_static_voters: bool = False
     is_adding_later: bool = False
-    """New directories beside formatted ones are left to `LogDirs.format`, unless they are for the metadata log."""
+    """If True, new directories next to formatted ones are left to `LogDirs.format`, except the metadata directory."""
     more_records: tuple[Message, ...] = ()
-    """Records of a new cluster besides its levels, such as SCRAM credentials."""
+    """Bootstrap records in addition to the feature levels, such as SCRAM credentials."""
 
 
 def open_storage(log_dirs: LogDirs, options: FormatOptions) -> Storage:
@@ -88,7 +93,7 @@ def open_storage(log_dirs: LogDirs, options: FormatOptions) -> Storage:
 
 
 def metadata_directory(log_dirs: LogDirs, path: str | None) -> LogDir:
-    """The log directory with the metadata log. Raises StorageError if `path` is not a log directory."""
+    """Return the log directory of the metadata log. Raises StorageError if `path` is not a log directory."""
     if path is None:
         return log_dirs.directories[0]
     for directory in log_dirs.directories:
@@ -100,7 +105,7 @@ def metadata_directory(log_dirs: LogDirs, path: str | None) -> LogDir:
 
 
 def bootstrap_snapshot(metadata_dir: str) -> str:
-    """The path of the first snapshot of the metadata log, which exists before the log has records."""
+    """Return the path of the metadata log's bootstrap snapshot, which exists before the log has records."""
     return f"{metadata_dir}/{METADATA_PARTITION_DIR}/{file_name(BOOTSTRAP_SNAPSHOT_ID)}"
 
 
@@ -125,7 +130,7 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         misplaced = f"{directory.path}/{METADATA_PARTITION_DIR}"
         if directory is metadata_dir or not log_dirs.disk.exists(misplaced):
             continue
-        # A start of an earlier version without metadata.log.dir has left an empty log.
+        # An earlier version, started without metadata.log.dir, may have left an empty log here.
         if has_metadata(directory) or find_snapshots(log_dirs.disk, misplaced) or not has_metadata(metadata_dir):
             raise StorageError(
                 f"{misplaced} exists, but the directory of the metadata log is {metadata_dir.path}: set "
@@ -165,7 +170,7 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
 
 
 def _not_formatted(directory: LogDir, names: list[str]) -> str:
-    """Why a directory with subdirectories that look like partitions cannot be used."""
+    """Return the error message for an unformatted directory whose subdirectories look like partitions."""
     if all(name.startswith("node-") for name in names):
         return (
             f"{directory.path} contains the nodes of a cluster ({', '.join(names)}) and no meta.properties: start it "
@@ -178,7 +183,7 @@ def _not_formatted(directory: LogDir, names: list[str]) -> str:
 
 
 def has_metadata(directory: LogDir) -> bool:
-    """Whether a directory has a metadata log with records, or a snapshot of one. Raises OSError."""
+    """Return whether a directory has a metadata log with records, or a snapshot of one. Raises OSError."""
     disk, path = directory.disk, f"{directory.path}/{METADATA_PARTITION_DIR}"
     if not disk.is_directory(path):
         return False
@@ -186,7 +191,7 @@ def has_metadata(directory: LogDir) -> bool:
 
 
 def _first_voters(options: FormatOptions, own: Voter | None, directory_id: bytes) -> VoterSet | None:
-    """The voter set for this node's disk; None if it gets the voters from other controllers or the configuration."""
+    """Return the initial voter set to write, or None if the voters come from other controllers or the config."""
     if options.initial_voters.voters:
         return None if own is None else options.initial_voters
     if not options.is_standalone:
@@ -195,7 +200,7 @@ def _first_voters(options: FormatOptions, own: Voter | None, directory_id: bytes
 
 
 def partitions_in(directory: LogDir) -> list[str]:
-    """The partitions in a directory, except the metadata log, which an interrupted format may have left.
+    """Return the names of a directory's partitions, except the metadata log, which an interrupted format may leave.
 
     Raises OSError.
     """
@@ -205,7 +210,7 @@ def partitions_in(directory: LogDir) -> list[str]:
 
 
 def bootstrap_records(feature_levels: Mapping[str, int] | None = None) -> list[Message]:
-    """The first records of a cluster: the given levels, and the defaults at metadata.version for the others.
+    """Return a new cluster's feature level records: the given levels, and their metadata.version's other defaults.
 
     Raises StorageError for an unsupported level.
     """
@@ -237,7 +242,7 @@ def _write_quorum(metadata_dir: LogDir, voters: VoterSet | None, options: Format
     disk.make_directory(directory)
     partition_metadata.write_topic_id(disk, f"{directory}/{partition_metadata.FILE}", METADATA_TOPIC_ID)
     in_snapshot = level >= features.BOOTSTRAP_SNAPSHOTS_SINCE
-    if not in_snapshot:  # nodes of these releases read them there
+    if not in_snapshot:  # releases before 4.4 read the records from this file
         disk.write_atomic(f"{metadata_dir.path}/{BOOTSTRAP_FILE}", encode_snapshot(rows, level, timestamp_ms=now_ms))
     if in_snapshot or voters is not None:
         snapshot = encode_snapshot(

@@ -1,8 +1,8 @@
-"""Repairs the metadata on disk: snapshots, quorum-state, and the partitions with the help of the metadata.
+"""Repairs a node's snapshots, quorum-state and partitions for `klamm log repair`, using its metadata.
 
-The metadata log is only truncated at damage near its end, like after a crash. Damage with valid records after it is
-only repaired on request (`--cut-metadata`): they may create topics, and the next start excludes partitions without a
-topic.
+The metadata log is truncated only at damage near its end, as after a crash. Damage that valid records follow is
+repaired only on request (`--cut-metadata`), because those records may create topics, and the next startup excludes
+partitions without a topic.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def _repair_snapshots(actions: Actions, storage: StorageChecked) -> None:
             if storage.image is None or storage.image.offset < 0:
                 actions.leave(path, "only a new cluster reads it, and this one has no other metadata")
             else:
-                # Without the file, a start reads the metadata log, which has the same records.
+                # Without the file, startup reads the metadata log, which has the same records.
                 actions.move_file(path, "the file is unreadable, and the metadata log has its records")
         elif storage.image is None:
             actions.leave(path, "the metadata cannot be read without it")

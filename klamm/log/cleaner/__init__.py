@@ -1,4 +1,4 @@
-"""Log compaction removes the records that later ones have replaced (docs/internals/storage.md).
+"""Log compaction: removes records that a later record with the same key has replaced (docs/internals/storage.md).
 
-Begin with `log_cleaner.py`, which chooses the logs and the threads; `cleaning.py` is one pass over a log.
+Begin with `log_cleaner.py`, which schedules the logs on the cleaner threads. `cleaning.py` runs one pass over a log.
 """

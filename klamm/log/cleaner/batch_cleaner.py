@@ -1,9 +1,9 @@
-"""Compaction of batches: decides which are removed, copied unchanged, or rewritten without some records.
+"""Decides for each batch whether compaction removes it, copies it unchanged, or rewrites it with fewer records.
 
-It reads chunks of whole batches, and writes the rest to the cleaned segment. The rules are those of Kafka's cleaner:
-offsets and sequence numbers of a batch never change, the last batch of a live producer and of the pass stays even
-without records, and tombstones and markers get a delete horizon at their first pass (KIP-534). A batch with a wrong CRC
-is copied unchanged, as rewriting it would hide the damage.
+The input is chunks of whole batches, and the output goes to the cleaned segment. The rules are those of Kafka's
+cleaner. A batch's offsets and sequence numbers never change. The last batch of a live producer and the last batch of
+the pass are kept even if they become empty. Tombstones and transaction markers get a delete horizon in their first pass
+(KIP-534). A batch with a wrong CRC fails the pass, because rewriting it would hide the damage.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _LENGTH: Final = struct.Struct(">8xi4xb")
 
 
 def batch_size(data: bytes, position: int) -> int:
-    """The size of the batch at `position`; 0 if its first 17 bytes are incomplete. Raises CorruptBatch."""
+    """Return the size of the batch at `position`, or 0 if its first 17 bytes are incomplete. Raises CorruptBatch."""
     if len(data) - position <= MAGIC_AT:
         return 0
     length, magic = _LENGTH.unpack_from(data, position)
@@ -58,14 +58,14 @@ def batch_size(data: bytes, position: int) -> int:
 
 
 def check_crc(data: bytes, position: int, header: BatchHeader) -> None:
-    """Raises CorruptBatch."""
+    """Raise CorruptBatch if the batch at `position` does not match the CRC in its header."""
     crc = records.crc32c(memoryview(data)[position + ATTRIBUTES_AT : position + header[1] + LOG_OVERHEAD])
     if crc != header[4]:
         raise CorruptBatch(f"the batch at offset {header[0]} has the CRC {crc} instead of {header[4]}")
 
 
 def record_bytes(data: bytes, position: int, header: BatchHeader) -> tuple[bytes, int, int]:
-    """(bytes, start, end) of the decompressed records of the batch at `position`. Raises CompressionError."""
+    """Decompress the records of the batch at `position`, and return (buffer, start, end). Raises CompressionError."""
     end = position + header[1] + LOG_OVERHEAD
     codec = header[5] & COMPRESSION_MASK
     if codec == 0:
@@ -76,7 +76,7 @@ def record_bytes(data: bytes, position: int, header: BatchHeader) -> tuple[bytes
 
 
 def end_marker(data: bytes, position: int, header: BatchHeader) -> int | None:
-    """The type of the control record in the batch at `position`; None for a batch without records."""
+    """Return the type of the control record in the batch at `position`, or None if the batch is empty."""
     if header[12] == 0:
         return None
     end = position + header[1] + LOG_OVERHEAD
@@ -86,7 +86,7 @@ def end_marker(data: bytes, position: int, header: BatchHeader) -> int | None:
 
 
 class BatchCleaner:
-    """One pass over a log, after its map is built. The remaining batches are written to `segment`."""
+    """Filters the batches of a log during one compaction pass, using the finished offset map."""
 
     def __init__(
         self,
@@ -112,10 +112,13 @@ class BatchCleaner:
         self._now_ms, self._advances = now_ms, advances
         self._stats = stats
         self.keeps_legacy_tombstones = True
-        """Whether tombstones of formats 0 and 1, which have no horizon, are too young to be removed."""
+        """Whether tombstones in message formats 0 and 1, which have no delete horizon, are too recent to remove."""
 
     def clean_chunk(self, data: bytes, segment: CleanedSegment) -> int:
-        """Clean the whole batches in `data`; returns their size. Raises CorruptBatch, InvalidRecord."""
+        """Clean the whole batches in `data` into `segment`, and return the number of bytes consumed.
+
+        Raises CorruptBatch or InvalidRecord.
+        """
         position = copied_to = copy_from = 0
         end = len(data)
         unpack, clean = HEADER.unpack_from, self._clean
@@ -161,7 +164,7 @@ class BatchCleaner:
         return position
 
     def _clean(self, data: bytes, position: int, header: BatchHeader) -> bytes | None:
-        """The result for a batch: None to keep it, b"" to remove it, or the new batch."""
+        """Clean one batch. Return None to keep it unchanged, b"" to remove it, or the rewritten batch."""
         base_offset, attributes, count = header[0], header[5], header[12]
         last_offset = base_offset + header[6]
         is_control = attributes & CONTROL != 0
@@ -183,7 +186,7 @@ class BatchCleaner:
         if drops_all or count == 0:
             return _emptied(header) if stays_empty else b""
         if not self._first_dirty_offset <= base_offset <= self._latest_offset or is_control:
-            check_crc(data, position, header)  # the others were checked when the map was built
+            check_crc(data, position, header)  # the other batches were checked when the map was built
         body, start, end = record_bytes(data, position, header)
         if is_control:
             kept = kept_records(body, start, end, count, base_offset, _everything, -1, True)
@@ -193,7 +196,7 @@ class BatchCleaner:
         return self._stands_for(header, body, kept, horizon_ms, stays_empty, is_control and may_go)
 
     def _has_passed(self, horizon_ms: int) -> bool:
-        """The advances count that were made since the pass that set the horizon."""
+        """Return whether a delete horizon has passed, counting the clock advances made since the horizon was set."""
         return horizon_ms <= self._now_ms + self._advances.added_ms(horizon_ms - self._delete_retention_ms)
 
     def _stands_for(
@@ -216,7 +219,7 @@ class BatchCleaner:
         return rebuilt(header, body, starts, horizon_ms)
 
     def _end_transaction(self, data: bytes, position: int, header: BatchHeader) -> bool:
-        """Whether a control batch may be removed after its delete horizon."""
+        """Apply a transaction marker, and return whether its batch may be removed after its delete horizon."""
         kind = end_marker(data, position, header)
         if kind is None:
             return True
@@ -228,14 +231,17 @@ class BatchCleaner:
         return False
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
-        """Whether this is the only batch left with the producer's last sequence number, or at least its epoch."""
+        """Return whether the batch has its producer's last sequence number or, if no data is left, its epoch."""
         last = self._producers[header[9]]
         if last.last_data_offset is not None:
             return header[0] + header[6] == last.last_data_offset
         return header[5] & CONTROL != 0 and header[10] == last.producer_epoch
 
     def _clean_legacy(self, data: bytes, position: int, size: int) -> bytes | None:
-        """A message of format 0 or 1, or a compressed set of them, which is kept whole if one of them is kept."""
+        """Clean a message in format 0 or 1. Return None to keep it, or b"" to remove it.
+
+        A compressed message set is kept whole if any of its messages is kept.
+        """
         with memoryview(data) as view:
             batch = records.validate_batch(view[position : position + size])
             found = list(records.iter_records(batch))
@@ -256,19 +262,19 @@ def _everything(_key: bytes, _default: int) -> int:
 
 
 def _legacy_bounds(data: bytes, position: int, size: int) -> tuple[int, int]:
-    """(last offset, max timestamp) of a message of format 0 or 1."""
+    """Return (last offset, max timestamp) of a message in format 0 or 1."""
     with memoryview(data) as view:
         batch = next(records.batches(view[position : position + size]))
     return batch.last_offset, batch.max_timestamp
 
 
 def _emptied(header: BatchHeader) -> bytes:
-    """The batch without records. Its offsets, producer and sequence numbers stay."""
+    """Return a batch with no records that keeps the header's offsets, producer and sequence numbers."""
     return _assembled(header, header[5] & _KEPT_ATTRIBUTES, NO_TIMESTAMP, header[8], 0, b"")
 
 
 def rebuilt(header: BatchHeader, body: bytes, starts: list[int], horizon_ms: int | None) -> bytes:
-    """The batch with only the records at `starts` of `body`, compressed like the original."""
+    """Build a batch from the records at the positions `starts` in `body`, with the original's compression."""
     fixed = header[8] if header[5] & LOG_APPEND_TIME else None
     rows, base_timestamp, max_timestamp = rewritten(body, starts, header[7], fixed, horizon_ms)
     codec = header[5] & COMPRESSION_MASK

@@ -22,7 +22,7 @@ _logger = logging.getLogger(__name__)
 
 
 class Candidates:
-    """The logs of `log_dirs`, except those in `in_progress` and those that could not be cleaned."""
+    """The logs that the cleaner can choose from: all compacted logs that are neither in progress nor uncleanable."""
 
     def __init__(
         self,
@@ -37,26 +37,26 @@ class Candidates:
         self._metrics = metrics
         self.uncleanable: dict[TopicPartition, PartitionLog] = {}
         self._due: deque[tuple[TopicPartition, PartitionLog]] = deque()
-        """Found by the last check of all logs, the dirtiest first."""
+        """The logs that were due at the last scan, dirtiest first."""
         self._checked_ms = -INT64_MAX
         self.ordered: dict[TopicPartition, int] = {}
-        """Logs that get a pass whatever their ratio, with the offset from which they count as dirty."""
+        """Logs with a forced pass, which ignores the dirty ratio. The value is the first dirty offset."""
 
     def check_again(self) -> None:
-        """Check all logs before the next one is chosen."""
+        """Force a new scan of all logs before the next log is chosen."""
         self._checked_ms = -INT64_MAX
 
     def is_cleanable(self, key: TopicPartition, log: PartitionLog) -> bool:
-        """Whether a log is compacted, on this node, and not excluded."""
+        """Return whether a log is compacted, still on this node, and neither in progress nor uncleanable."""
         is_free = key not in self._in_progress and key not in self.uncleanable
         return log.config.is_compact and is_free and self._log_dirs.logs.get(key) is log
 
     def dirtiest(
         self, now_ms: int, backoff_ms: float
     ) -> Generator[None, None, tuple[TopicPartition, PartitionLog, Dirtiness] | None]:
-        """The next log to clean and its dirty part, in steps; None if no log is due.
+        """Return the next log to clean and its dirty range, or None if no log is due. Yields between logs.
 
-        Like Kafka, but checks all logs once per backoff time, and not for every log that is cleaned.
+        Kafka scans all logs before every pass. This scans them once per backoff interval.
         """
         for key in list(self.ordered):
             if (ordered := self._ordered(key, now_ms)) is not None:
@@ -71,7 +71,7 @@ class Candidates:
         return None
 
     def _ordered(self, key: TopicPartition, now_ms: int) -> tuple[TopicPartition, PartitionLog, Dirtiness] | None:
-        """The pass that was ordered, if it can begin. The order ends if there is nothing to clean."""
+        """Return the forced pass for `key` if it can start now. Drop the request if there is nothing to clean."""
         if key in self._in_progress:
             return None
         log = self._log_dirs.logs.get(key)
@@ -106,9 +106,10 @@ class Candidates:
         metrics.max_compaction_delay_secs = max_delay_ms // 1000
 
     def _synced_dirt(self, key: TopicPartition, log: PartitionLog, now_ms: int) -> Dirtiness | None:
-        """The part of a log that is dirty and synced; starts a flush for the rest.
+        """Return the part of a log's dirty range that is already synced, and start a flush for the rest.
 
-        Otherwise a crash could lose the newer record of a key whose older record was just removed.
+        Only synced records may replace older ones: a crash could otherwise lose both the old and the new record of a
+        key.
         """
         dirt = self._dirtiness(key, log, now_ms)
         if dirt is None or not is_due(log, dirt) or key in self.ordered:
@@ -122,7 +123,7 @@ class Candidates:
     def _dirtiness(
         self, key: TopicPartition, log: PartitionLog, now_ms: int, end_offset: int = INT64_MAX
     ) -> Dirtiness | None:
-        """None also for a log that cannot be checked, which is not cleaned from now on."""
+        """Return a log's dirty range, or None if it has none or cannot be read. An unreadable log is given up."""
         if log.log_dir.failure is not None:
             return None
         try:
@@ -133,16 +134,16 @@ class Candidates:
             self.give_up(key, log, error)
         return None
 
-    # -- logs that cannot be cleaned --
+    # -- uncleanable logs --
 
     def give_up(self, key: TopicPartition, log: PartitionLog, error: Exception) -> None:
-        """Do not clean this log any more; the others are still cleaned."""
+        """Mark a log as uncleanable until the next startup. Other logs are still cleaned."""
         _logger.warning("cannot compact %s-%d, it is skipped until the next start: %s", *key, error)
         self.uncleanable[key] = log
         self._count_uncleanable()
 
     def forget(self, key: TopicPartition) -> None:
-        """A partition is being deleted."""
+        """Drop the state of a partition that is being deleted."""
         self.ordered.pop(key, None)
         if self.uncleanable.pop(key, None) is not None:
             self._count_uncleanable()
@@ -161,7 +162,7 @@ class Candidates:
 
 
 class CleanOffsets(dict["TopicPartition", int]):
-    """Up to which offset each log is clean, as in the checkpoint `cleaner-offset-checkpoint`."""
+    """The offset up to which each log is clean, as stored in `cleaner-offset-checkpoint`."""
 
     def __init__(self, log_dirs: LogDirs) -> None:
         super().__init__()
@@ -169,7 +170,9 @@ class CleanOffsets(dict["TopicPartition", int]):
         self._is_read = False
 
     def read(self) -> None:
-        """Read the checkpoints at the first call. Logs may be truncated and deleted before the cleaner starts."""
+        """Load the checkpoint files on first use, because logs may be truncated or deleted before the
+        cleaner starts.
+        """
         if self._is_read:
             return
         self._is_read = True
@@ -180,7 +183,7 @@ class CleanOffsets(dict["TopicPartition", int]):
                     self[key] = min(offset, log.log_end_offset)
 
     def of_directory(self, log_dir: LogDir) -> dict[TopicPartition, int]:
-        """The content of a directory's checkpoint. An offset is lowered if its log ends below."""
+        """Return the entries for a directory's checkpoint file, lowering any offset beyond its log's end offset."""
         self.read()
         found = {}
         for key, offset in self.items():

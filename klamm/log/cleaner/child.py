@@ -1,8 +1,8 @@
-"""Runs a pass in a child process, so that its loops over records do not compete with the event loop.
+"""Runs a compaction pass in a child process, so that its per-record loops do not compete with the event loop.
 
-The cleaner thread starts the child, sends it a plan and receives one cleaned segment after the other. Both sides are in
-this module. The child only reads segments and writes `.cleaned` files. It exits if its input ends, if its parent exits,
-or if it is killed, which is how a pass is aborted. The parent then removes the files that the child has written.
+The cleaner thread starts the child, sends it a plan and receives the cleaned segments one by one. Both sides are in
+this module. The child only reads segments and writes `.cleaned` files. It exits when its stdin closes or its parent
+exits. To abort a pass, the parent kills the child and removes the files that it has written.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from klamm.tuples import NamedTuple
 
 _POLL_S: Final = 0.05
 _ROOT: Final = str(PurePath(__file__).parents[3])
-"""The directory with the package `klamm`, which may not be installed."""
+"""The directory that contains the `klamm` package, for the child's PYTHONPATH: klamm may not be installed."""
 
 
 class _Order(NamedTuple):
@@ -38,7 +38,7 @@ class _Order(NamedTuple):
 
 
 class _End(NamedTuple):
-    """A pass has ended, normally or with an error."""
+    """The child's last message of a pass, with the error if the pass failed."""
 
     end_offset: int
     stats: CleaningStats
@@ -46,7 +46,7 @@ class _End(NamedTuple):
 
 
 class CleanerChild:
-    """The child process of one cleaner thread, started with the first pass."""
+    """The child process of one cleaner thread, started for its first pass."""
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
@@ -58,16 +58,15 @@ class CleanerChild:
         checkpoint: Callable[[int], None],
         now_ms: Callable[[], float],
     ) -> ChildPass:
-        """A pass over a log. The child cleans a group when it is requested."""
+        """Return a pass over a log that runs in the child. The child cleans each segment group on request."""
         return ChildPass(self, plan, settings, checkpoint, now_ms)
 
     def clean(
         self, plan: CleaningPlan, settings: CleanerSettings, checkpoint: Callable[[int], None]
     ) -> Generator[CleanedGroup | _End, None, None]:
-        """Cleaned groups, and at last the end of the pass. `checkpoint(0)` is called while waiting, and may raise to
-        abort.
+        """Yield each cleaned group and then the pass's result. Raises ChildEnded or OSError.
 
-        Raises ChildEnded, OSError.
+        `checkpoint(0)` is called while waiting for the child, and may raise to abort the pass.
         """
         process = self._process or self._start()
         assert process.stdin is not None and process.stdout is not None
@@ -88,7 +87,7 @@ class CleanerChild:
         finally:
             if not isinstance(cleaned, _End):
                 self.close()
-                with suppress(OSError):  # the partition was deleted, or the next pass removes them
+                with suppress(OSError):  # the partition was deleted, or the next pass removes the files
                     remove_cleaned(RealDisk(), plan.directory)
 
     def _start(self) -> subprocess.Popen[bytes]:
@@ -116,7 +115,7 @@ class CleanerChild:
 
 
 class ChildPass:
-    """A `Pass` in a child process: `groups`, then `end_offset` and `stats`."""
+    """The counterpart of `Pass` that runs in a child process. `end_offset` and `stats` are set when `groups` ends."""
 
     def __init__(
         self,
@@ -152,7 +151,7 @@ def _send(pipe: IO[bytes], message: object) -> None:
 
 
 def _receive(pipe: IO[bytes]) -> Any:
-    # Safe to unpickle: the pipe has only data from this module.
+    # Safe to unpickle: only this module writes to the pipe.
     return pickle.load(pipe)
 
 
@@ -197,15 +196,16 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
 
 
 def _wait(orders: IO[bytes], seconds: float) -> None:
-    """Wait, as a low limit requires. No request arrives during a pass, so a readable input means that the parent has
-    exited.
+    """Sleep for the throttle, and exit if the parent has exited.
+
+    The parent sends nothing while a group is being cleaned, so a readable pipe means end of file.
     """
     if SYSTEM.wait_readable(orders, seconds):
         os._exit(1)
 
 
 def _portable(error: Exception) -> Exception:
-    """The error, or its text if it cannot be pickled."""
+    """Return `error`, or a RuntimeError with its message if it does not survive pickling."""
     try:
         copy = pickle.loads(pickle.dumps(error))
     except Exception:
@@ -214,7 +214,7 @@ def _portable(error: Exception) -> Exception:
 
 
 def main(parent: int) -> None:
-    """Run the requested passes until standard input ends, or the process `parent` exits."""
+    """Run the requested passes until stdin closes or the process `parent` exits."""
     answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # nothing else may print to the pipe of the responses
+    os.dup2(2, 1)  # keep stray output out of the response pipe
     _serve(sys.stdin.buffer, answers, parent)

@@ -1,8 +1,8 @@
-"""The segment that a compaction pass writes, with `.cleaned` names next to those that it will replace.
+"""Writes the output segment of a compaction pass, as `.cleaned` files next to the segments it will replace.
 
-It is not read before it is complete: `finish` writes the indexes, syncs everything and gives the files the modification
-time of the old ones, for retention by time. Index entries are Kafka's: one at the first batch after every
-`index.interval.bytes`.
+Nothing reads the segment before it is complete. `finish` writes the indexes, syncs the files and gives them the old
+segments' modification time, which time-based retention uses. As in Kafka, an index entry is added at the first batch
+after every `index.interval.bytes`.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _WRITE_BYTES: Final = 1 << 20
 
 
 class CleanedTooLarge(Exception):
-    """The cleaned segment would exceed the range of positions in indexes: recompressed batches may be larger."""
+    """The cleaned segment outgrew the 32-bit positions of its index. Recompression can make batches larger."""
 
 
 class CleanedSegment:
-    """A segment that is being written. `size` has the bytes of the added batches."""
+    """A cleaned segment that is being written. `size` is the total size of the batches added so far."""
 
     __slots__ = (
         "_buffer",
@@ -76,7 +76,7 @@ class CleanedSegment:
         return self._stem + suffix + CLEANED_SUFFIX
 
     def note(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Count the next batch. Raises CleanedTooLarge."""
+        """Add the next batch to the size and the indexes. `write` takes its bytes. Raises CleanedTooLarge."""
         if max_timestamp > self._max_timestamp:
             self._max_timestamp, self._max_timestamp_offset = max_timestamp, last_offset
         if self._bytes_since_entry > self._interval_bytes:
@@ -89,7 +89,7 @@ class CleanedSegment:
             raise CleanedTooLarge(f"{self._stem}: the cleaned segment exceeds {SIZE_BYTES_MAX} bytes")
 
     def write(self, data: bytes) -> None:
-        """Write the bytes of counted batches."""
+        """Write the bytes of batches that were passed to `note`."""
         self._buffer.append(data)
         self._buffered_bytes += len(data)
         if self._buffered_bytes >= _WRITE_BYTES:
@@ -103,7 +103,7 @@ class CleanedSegment:
             self._buffered_bytes = 0
 
     def finish(self, aborted: list[AbortedTxn], modified_ms: int) -> list[str]:
-        """Write and sync everything; returns the suffixes of the segment's files, without `.cleaned`."""
+        """Write the indexes and sync all files. Return the suffixes of the segment's files, without `.cleaned`."""
         self._flush()
         self._file.fsync()
         self._file.close()
@@ -129,7 +129,7 @@ class CleanedSegment:
             file.close()
 
     def remove(self) -> None:
-        """Remove the files."""
+        """Delete the files of an unfinished segment."""
         self._file.close()
         for suffix in self._names:
             self._disk.remove(self._path(suffix))

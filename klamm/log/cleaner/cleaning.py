@@ -1,8 +1,8 @@
-"""One compaction pass: builds the map of the keys in the dirty part, then filters all segments into new ones.
+"""One compaction pass: builds the offset map from the dirty range, then filters all segments into new ones.
 
-Runs off the event loop, and uses only its plan and the disk. `checkpoint` is called between chunks; it may raise to
-abort the pass, or sleep to slow it down. Each step returns one cleaned segment, which replaces its group before the
-next step.
+A pass runs off the event loop, and uses only its plan and the disk. Each step yields one cleaned segment, which the
+caller swaps in for its group of old segments before the next step. The `checkpoint` callback runs between chunks. It
+may raise to abort the pass, or sleep to throttle it.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 
 
 class CleanedGroup(NamedTuple):
-    """A cleaned segment that is on the disk with `.cleaned` names.
+    """A cleaned segment that is on disk as `.cleaned` files.
 
-    `replaced` are the segments that it replaces, `suffixes` those of its files.
+    `replaced` lists the segments that it replaces, and `suffixes` lists the suffixes of its files.
     """
 
     base_offset: int
@@ -51,7 +51,7 @@ class CleanedGroup(NamedTuple):
 
 
 class Pass:
-    """One pass. `groups` does the work in steps; then the next pass starts at `end_offset`."""
+    """One compaction pass over a log. Iterate `groups` to run it. The next pass starts at `end_offset`."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class Pass:
         checkpoint: Callable[[int], None],
         now_ms: Callable[[], float],
     ) -> None:
-        """`checkpoint(bytes)` is called after every read and write; `now_ms` is a monotonic clock, for the stats."""
+        """Prepare a pass. `checkpoint(size)` is called after every read and write. `now_ms` is a monotonic clock."""
         self._disk = disk
         self._plan = plan
         self._map = offset_map
@@ -74,7 +74,10 @@ class Pass:
         self.end_offset = plan.first_dirty_offset
 
     def groups(self) -> Generator[CleanedGroup, None, None]:
-        """Clean group by group. Raises OSError, ProtocolError and CleanedTooLarge for a log that cannot be cleaned."""
+        """Build the offset map, then clean and yield one segment group at a time.
+
+        Raises OSError, ProtocolError or CleanedTooLarge if the log cannot be cleaned.
+        """
         plan, stats = self._plan, self.stats
         self._map.clear()
         try:
@@ -120,12 +123,12 @@ class Pass:
         return self._disk.modified_ms(self._stem(segment) + LOG_SUFFIX)
 
     def _legacy_horizon_ms(self) -> int:
-        """Segments that were modified up to this time may lose tombstones of formats 0 and 1."""
+        """Return the modification time up to which segments lose their tombstones in message formats 0 and 1."""
         clean = [segment for segment in self._plan.segments if segment.base_offset < self._plan.first_dirty_offset]
         return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms if clean else 0
 
     def _read(self, segment: PlannedSegment, use: Callable[[bytes], int], position: int = 0) -> None:
-        """Call `use(bytes)` with a segment's batches; it returns how many bytes it has used."""
+        """Pass a segment to `use` in chunks. `use` returns the size of the whole batches that it has consumed."""
         file = self._disk.open(self._stem(segment) + LOG_SUFFIX)
         try:
             while position < segment.size:
@@ -147,14 +150,14 @@ class Pass:
         finally:
             file.close()
 
-    # -- the map --
+    # -- the offset map --
 
     def _build_map(self) -> None:
         plan = self._plan
         dirty = [segment for segment in plan.segments if segment.base_offset < plan.upper_bound_offset]
         later = [segment.base_offset for segment in dirty[1:]] + [plan.upper_bound_offset]
         pairs = [pair for pair in zip(dirty, later, strict=True) if pair[1] > plan.first_dirty_offset]
-        # Without its marker in these segments, an aborted transaction would not end here.
+        # Skip transactions whose marker precedes these segments, because they would never end here.
         begin = pairs[0][0].base_offset if pairs else 0
         transactions = CleanedTransactions([txn for txn in plan.aborted if txn.last_offset >= begin])
         for segment, end_offset in pairs:
@@ -163,7 +166,7 @@ class Pass:
                 self._read(segment, mapper.use)
             except _Full:
                 return
-            # If the last offsets of a segment are missing, the map is still complete up to its end.
+            # The map is complete up to the segment's end, even if compaction has removed its last offsets.
             self._map.latest_offset = end_offset - 1
 
     # -- the cleaned segments --
@@ -211,7 +214,10 @@ class _Mapper:
         self._stats = stats
 
     def use(self, data: bytes) -> int:
-        """Add the keys of the whole batches in `data`. Raises _Full; the map is then complete up to `latest_offset`."""
+        """Add the keys of the whole batches in `data` to the map, and return the number of bytes consumed.
+
+        Raises _Full if the map fills up. The map is then complete up to its `latest_offset`.
+        """
         position, end = 0, len(data)
         unpack, stats, offset_map, start_offset = HEADER.unpack_from, self._stats, self._map, self._start_offset
         room = offset_map.room
@@ -253,7 +259,7 @@ class _Mapper:
             stats.map_bytes_read += size
 
     def _follow(self, data: bytes, position: int, header: BatchHeader, last_offset: int) -> bool:
-        """Update the state of the batch's transaction; returns whether to skip the batch's records."""
+        """Update the state of the batch's transaction, and return whether to skip the batch's records."""
         if header[5] & CONTROL:
             kind = end_marker(data, position, header)
             if kind == CONTROL_ABORT:

@@ -1,8 +1,9 @@
-"""The log cleaner: decides which compacted log is cleaned next, and by which thread, and takes over the result.
+"""The log cleaner: schedules compaction passes on the cleaner threads, and swaps in the cleaned segments.
 
-All decisions are made on the event loop. A round chooses the dirtiest log, and its pass runs step by step on a cleaner
-thread. After each step the event loop replaces the old segments by the cleaned one, if the log has not changed since
-the pass was planned. Nothing waits for a pass: it ends if its partition is deleted, truncated or taken offline.
+All decisions are made on the event loop. A round chooses the dirtiest log, whose pass then runs step by step on a
+cleaner thread. After each step the event loop replaces the old segments with the cleaned one, unless the log has
+changed since the pass was planned. Nothing ever waits for a pass: it is aborted if its partition is deleted, truncated
+or taken offline.
 """
 
 from __future__ import annotations
@@ -44,13 +45,16 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
-"""A smaller pass runs on the cleaner thread: a child process takes longer to start."""
+"""Smaller passes run on the cleaner thread, because starting a child process would take longer than the pass."""
 _SWAP_ATTEMPTS: Final = 20
-"""If a file stays in use for so many attempts, the pass ends, and a later one repeats its work."""
+"""How often a swap is tried while a file is in use.
+
+After that the pass is aborted, and a later pass redoes the work.
+"""
 
 
 class CleaningAborted(Exception):
-    """The log of a running pass has changed, or the cleaner stops."""
+    """A pass was aborted because its log has changed or the cleaner is stopping."""
 
 
 class Worker:
@@ -59,18 +63,18 @@ class Worker:
     def __init__(self, thread: IoThread, lane: Lane) -> None:
         self.thread = thread
         self.lane = lane
-        """For its work on the event loop."""
+        """Runs the worker's tasks on the event loop."""
         self.child: CleanerChild | None = None
         self.map: OffsetMap | None = None
-        """Created for its first pass."""
+        """The offset map, created for the worker's first pass."""
         self.cleaning: Cleaning | None = None
         self.timer: Timer | None = None
-        """The end of its rest."""
+        """Fires when the worker's backoff ends."""
         self.is_stopped = False
         self.is_woken = False
-        """It must check the logs again before it rests."""
+        """Whether `wake` has asked for another scan of the logs before the next backoff."""
         self.has_caught_up = False
-        """It has found nothing to do since it was woken."""
+        """Whether a scan since the last `wake` has found nothing to do."""
 
     def stop(self) -> None:
         """Abort the running pass, and start no other."""
@@ -82,7 +86,7 @@ class Worker:
             self.cleaning.is_aborted = True
 
     def close(self) -> None:
-        """Wait for the thread, and end the child process."""
+        """Join the thread and kill the child process."""
         self.thread.close()
         if self.child is not None:
             self.child.close()
@@ -103,18 +107,18 @@ class Cleaning:
         self.is_aborted = False
 
     def step(self) -> None:
-        """Clean the next group, on the cleaner's thread. After the last one, sync the names of the replaced segments.
+        """Clean the next segment group, on the cleaner thread. After the last group, sync the log's directory.
 
-        Otherwise a crash could undo the renames of segments that the checkpoint declares clean.
+        Without that sync, a crash could undo the renames of segments that the checkpoint declares clean.
         """
         self.group = next(self.steps, None)
         if self.group is None:
             self.log.log_dir.disk.fsync_directory(self.log.directory)
 
     def is_as_planned(self) -> bool:
-        """Whether the log still has all segments that are not replaced yet, with the same sizes.
+        """Return whether the segments that remain to be replaced are still in the log with the same sizes.
 
-        A running truncation may read them.
+        Also False during a truncation, which may be reading them.
         """
         log = self.log
         if log.truncation.cuts:
@@ -131,7 +135,7 @@ def _no_groups() -> Generator[CleanedGroup, None, None]:
 
 
 class LogCleaner:
-    """The cleaners of a node. `start` after the logs are loaded, `close` before they are closed."""
+    """A node's log cleaner. Call `start` after the logs are loaded, and `close` before they are closed."""
 
     def __init__(
         self,
@@ -141,9 +145,10 @@ class LogCleaner:
         wait: Callable[[float], object] | None = None,
         new_child: Callable[[], CleanerChild] | None = None,
     ) -> None:
-        """`new_thread(name)` creates a cleaner thread. `wait(seconds)` replaces the throttle's blocking wait in tests.
+        """Create the cleaner without starting its threads.
 
-        `new_child` is for the real disk: it creates a child process for large passes.
+        `new_thread(name)` creates a cleaner thread. `new_child()` creates a child process for large passes, and only
+        works with the real disk. Tests pass `wait(seconds)` to replace the throttle's blocking sleep.
         """
         self._log_dirs = log_dirs
         self._clock, self._kafka_clock = log_dirs.runtime.clock, log_dirs.runtime.kafka_clock
@@ -188,7 +193,7 @@ class LogCleaner:
             self._rest(worker, 0)
 
     def reconfigure(self, settings: CleanerSettings) -> None:
-        """Apply other settings: as in Kafka, the threads abort their passes and are replaced, including failed ones."""
+        """Apply new settings. As in Kafka, this aborts all passes and replaces all threads, including failed ones."""
         if settings == self.settings:
             return
         self.settings = settings
@@ -212,14 +217,14 @@ class LogCleaner:
             worker.close()
         self._stopping.clear()
 
-    # -- changes of logs --
+    # -- log changes --
 
     def does_retention_of(self, log: PartitionLog) -> bool:
-        """Whether the cleaner deletes old segments of a log: if it is compacted, or its pass is running."""
+        """Return whether the cleaner applies retention to `log`, which it does if the log is compacted or in a pass."""
         return log.config.is_compact or (log.topic, log.partition) in self.in_progress
 
     def forget(self, key: TopicPartition) -> None:
-        """A partition is being deleted: a new one with its name must not inherit its state."""
+        """Drop the state of a partition that is being deleted, so that a new one with its name does not inherit it."""
         self._abort(key)
         self._candidates.forget(key)
         self.offsets.read()
@@ -228,7 +233,7 @@ class LogCleaner:
             log.log_dir.checkpoints.write((checkpoint.CLEANER_OFFSET,))
 
     def offsets_of(self, log_dir: LogDir) -> dict[TopicPartition, int]:
-        """The content of a directory's checkpoint. Ends the passes over logs that were truncated."""
+        """Return the entries for a directory's cleaner checkpoint, and abort the passes over truncated logs."""
         for worker in self._workers:
             cleaning = worker.cleaning
             if cleaning is not None and cleaning.log.log_dir is log_dir and not self._is_valid(cleaning):
@@ -236,7 +241,7 @@ class LogCleaner:
         return self.offsets.of_directory(log_dir)
 
     def log_was_cut(self, log_dir: LogDir) -> None:
-        """Logs of a directory were truncated. Raises OSError."""
+        """Lower the cleaner checkpoint after logs in `log_dir` were truncated. Raises OSError."""
         self.offsets.read()
         before = self.offsets.copy()
         self.offsets_of(log_dir)
@@ -255,7 +260,7 @@ class LogCleaner:
         return any(not worker.is_stopped for worker in self._workers)
 
     def wake(self) -> None:
-        """Check all logs now, without the backoff."""
+        """Scan all logs now, without waiting for the backoff."""
         for worker in self._workers:
             worker.is_woken, worker.has_caught_up = True, False
             if worker.timer is not None and not worker.is_stopped:
@@ -264,18 +269,18 @@ class LogCleaner:
 
     @property
     def has_caught_up(self) -> bool:
-        """Whether all has been done that was due at the last `wake`."""
+        """Whether all work that was due at the last `wake` is done."""
         return all(worker.has_caught_up or worker.is_stopped for worker in self._workers)
 
     def order(self, key: TopicPartition) -> None:
-        """Clean the sealed segments of a log from its start, whatever its dirty ratio."""
+        """Force a pass over all sealed segments of a log, regardless of its dirty ratio."""
         if key not in self._candidates.ordered:
             self._abort(key)
             self._candidates.ordered[key] = 0
         self.wake()
 
     def is_ordered(self, key: TopicPartition) -> bool:
-        """Whether the pass of `order` has not ended."""
+        """Return whether a forced pass over the log is still pending or running."""
         return key in self._candidates.ordered
 
     # -- rounds --
@@ -284,7 +289,7 @@ class LogCleaner:
         worker.timer = self._kafka_clock.call_later(0 if worker.is_woken else delay_ms, lambda: self._round(worker))
 
     def _round(self, worker: Worker) -> None:
-        """Start a pass over the dirtiest log; if no log is dirty, wait for `log.cleaner.backoff.ms`."""
+        """Start a pass over the dirtiest log, or wait for `log.cleaner.backoff.ms` if no log is due."""
         worker.timer = None
         if worker.is_woken:
             worker.is_woken, self._swept_ms = False, -INT64_MAX
@@ -311,7 +316,7 @@ class LogCleaner:
         self._rest(worker, self.settings.backoff_ms)
 
     def _delete_old_segments(self) -> Iterator[None]:
-        """Retention of compacted logs: below their start offset, and with `compact,delete` also by age and size."""
+        """Apply retention to compacted logs: by log start offset, and with `compact,delete` also by age and size."""
         now_ms = self._kafka_clock.time_ms()
         if 0 <= now_ms - self._swept_ms < self.settings.backoff_ms:
             return
@@ -324,7 +329,7 @@ class LogCleaner:
 
     @staticmethod
     def _delete_of(log: PartitionLog, now_ms: int) -> bool:
-        """Whether segments were deleted, so that there may be more."""
+        """Delete some old segments of a log. Return whether any were deleted, in which case there may be more."""
         try:
             return log.delete_old_segments(now_ms) > 0
         except KafkaError as error:
@@ -359,9 +364,9 @@ class LogCleaner:
     def _steps(
         self, worker: Worker, cleaning: Cleaning, make: Callable[[], CleaningPlan], spend: Callable[[int], None]
     ) -> Generator[CleanedGroup, None, None]:
-        """Run the pass in this process or in a child. On the cleaner thread."""
+        """Run the pass in this process or in a child process. Runs on the cleaner thread."""
         planned, now_ms = make(), self._clock.monotonic_ms
-        swap.remove_cleaned(cleaning.log.log_dir.disk, planned.directory)  # those that were in use
+        swap.remove_cleaned(cleaning.log.log_dir.disk, planned.directory)  # leftovers that were in use earlier
         if self._new_child is not None and sum(segment.size for segment in planned.segments) >= CHILD_FROM_BYTES:
             worker.child = worker.child or self._new_child()
             cleaning.run = worker.child.run(planned, self.settings, spend, now_ms)
@@ -399,7 +404,7 @@ class LogCleaner:
             self._swap(worker, cleaning, attempts)
 
     def _put_in_place(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
-        """Replace the original segments by the cleaned one, if they have not changed."""
+        """Replace the original segments with the cleaned one, unless they have changed."""
         group, log = cleaning.group, cleaning.log
         assert group is not None
         if cleaning.is_aborted or not self._is_valid(cleaning):
@@ -425,24 +430,24 @@ class LogCleaner:
         return self._log_dirs.logs.get(cleaning.key) is log and log.log_dir.failure is None
 
     def _is_valid(self, cleaning: Cleaning) -> bool:
-        """Whether the log is still on this node and has not changed since its pass was planned."""
+        """Return whether the log is still on this node and has not changed since its pass was planned."""
         return self._is_current(cleaning) and cleaning.is_as_planned()
 
     def _on_thread(self, worker: Worker, work: Callable[[], object]) -> None:
-        """Run work that may fail on the worker's thread, or here if the worker has stopped."""
+        """Run `work` on the worker's thread, or inline if the worker has stopped. Errors are ignored."""
         (InlineIo() if worker.is_stopped else worker.thread).submit(work, _nothing)
 
     def _ended(self, worker: Worker, cleaning: Cleaning, error: Exception | None) -> None:
         worker.cleaning = None
         key, log = cleaning.key, cleaning.log
         del self.in_progress[key]
-        # The generator clears the map and frees the child for the next pass, so do not wait for the garbage collector.
+        # Closing the generator clears the map and frees the child for the next pass, so do it explicitly.
         self._on_thread(worker, cleaning.steps.close)
         if isinstance(error, ChildEnded):
             _logger.warning("%s; a thread compacts logs from now on", error)
             self._new_child = None
             error = CleaningAborted()
-        # An error in a log that has changed in the meantime means nothing.
+        # Ignore the result, including errors, if the log has changed during the pass.
         if not cleaning.is_aborted and self._is_valid(cleaning):
             if error is None:
                 self._succeeded(cleaning)

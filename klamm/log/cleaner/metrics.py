@@ -1,4 +1,4 @@
-"""The statistics of a pass, its log line, and the metrics of the log cleaner with Kafka's names."""
+"""Compaction statistics per pass, their log line, and the log cleaner's metrics under Kafka's names."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class CleaningStats:
 
 
 class CleanerMetrics:
-    """Totals since the start, and values of the last pass. Sizes are in bytes; percentages are those of Kafka."""
+    """Totals since startup and values from the last pass.
+
+    Sizes are in bytes, and percentages are defined as in Kafka.
+    """
 
     __slots__ = (
         "bytes_read",
@@ -62,11 +65,11 @@ class CleanerMetrics:
         self.max_compaction_delay_secs = 0
         self.max_dirty_percent = 0
         self.uncleanable_bytes: dict[str, int] = {}
-        """By log directory, like `uncleanable_partitions_count`."""
+        """Keyed by log directory path, like `uncleanable_partitions_count`."""
         self.uncleanable_partitions_count: dict[str, int] = {}
 
     def ran(self, stats: CleaningStats) -> None:
-        """Add a finished pass."""
+        """Add the statistics of a finished pass to the totals."""
         self.runs += 1
         self.bytes_read += stats.bytes_read
         self.bytes_written += stats.bytes_written
@@ -74,7 +77,7 @@ class CleanerMetrics:
 
 
 def describe(name: str, first_offset: int, end_offset: int, segments: int, stats: CleaningStats) -> str:
-    """One line about a pass. `segments` is the number of segments after it."""
+    """Format the log line for a finished pass. `segments` is the number of segments after the pass."""
     seconds = max(stats.elapsed_ms, 1) / 1000
     map_seconds = (stats.map_ended_ms - stats.started_ms) / 1000
     return (

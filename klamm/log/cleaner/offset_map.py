@@ -1,8 +1,8 @@
-"""The map of a compaction pass: the latest offset of each key, within `log.cleaner.dedupe.buffer.size`.
+"""The offset map of a compaction pass: the latest offset of each key, within `log.cleaner.dedupe.buffer.size`.
 
-It has space for as many keys as Kafka's map: 24 bytes each, filled to `log.cleaner.io.buffer.load.factor`. A few keys
-are stored in a dict, which is fast, but needs about ten times as much memory per key. When the dict uses half of the
-buffer, it is replaced by a table with 20 bytes per key, which is slower, but never exceeds the buffer.
+It holds as many keys as Kafka's map, which uses 24 bytes per key and fills up to `log.cleaner.io.buffer.load.factor`.
+It starts as a dict, which is fast but needs about ten times as much memory per key. When the dict reaches half of the
+buffer size, it is replaced by a slower hash table with 20 bytes per key, which never exceeds the buffer.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ _SCATTERED_PROBES: Final = 64
 
 
 def long_key(key: bytes) -> bytes:
-    """The stored form of a key with more than KEY_BYTES_MAX bytes."""
+    """Return the digest that is stored for a key longer than KEY_BYTES_MAX."""
     return blake2b(key).digest()
 
 
 def map_key(key: bytes) -> bytes:
-    """The stored form of any key."""
+    """Return the form in which the map stores `key`: the key itself, or its digest if it is long."""
     return key if len(key) <= KEY_BYTES_MAX else long_key(key)
 
 
 class OffsetMap:
-    """Maps keys to offsets, for one cleaner thread. Keys are passed in the form of `long_key`."""
+    """Maps keys to offsets, for one cleaner thread. Callers pass keys as returned by `map_key`."""
 
     __slots__ = ("_table", "capacity", "latest_offset", "offsets", "slots")
 
     def __init__(self, buffer_bytes: int, load_factor: float) -> None:
-        """Raises ValueError if the buffer is too small for a single key."""
+        """Create an empty map. Raises ValueError if the buffer is too small for a single key."""
         check_map_size(buffer_bytes, load_factor)
         self.slots = buffer_bytes // ENTRY_BYTES
         self.capacity = min(int(self.slots * load_factor), self.slots)
@@ -46,7 +46,7 @@ class OffsetMap:
         self.latest_offset = -1
         """All records up to this offset are in the map."""
         self.offsets: dict[bytes, int] = {}
-        """The keys while there are few of them (`room`)."""
+        """The dict that holds the entries until `room` runs out."""
         self._table: _Table | None = None
 
     def __len__(self) -> int:
@@ -61,16 +61,16 @@ class OffsetMap:
 
     @property
     def utilization(self) -> float:
-        """The used part of the slots."""
+        """The fraction of the slots that is in use."""
         return len(self) / self.slots
 
     @property
     def lookup(self) -> Callable[[bytes, int], int]:
-        """`lookup(key, default)`: the latest offset of a key."""
+        """The function `lookup(key, default)`, which returns the latest offset of a key."""
         return self.offsets.get if self._table is None else self._table.get
 
     def put(self, key: bytes, offset: int) -> bool:
-        """Set the offset of a key; False if the map is full, as in Kafka even for an existing key."""
+        """Set the offset of a key. Return False if the map is full, even for an existing key, as Kafka does."""
         if len(self) >= self.capacity:
             return False
         if self._table is None:
@@ -86,7 +86,7 @@ class OffsetMap:
         return True
 
     def put_all(self, found: dict[bytes, int]) -> None:
-        """Set the offsets of keys. The map must have space for all of them, even if all are new."""
+        """Set the offsets of several keys. The map must have space for all of them, even if all are new."""
         if self._table is None and self.room >= len(found):
             self.offsets.update(found)
         elif self._table is None:
@@ -131,11 +131,11 @@ class _Table:
         self.count = count
 
     def _find(self, code: int, crc: int) -> int:
-        """The slot of a key that is not in its first slot, or the free slot for it, or -1."""
+        """Probe for a key after a collision. Return its slot, or a free slot for it, or -1 if the table is full."""
         slots, hashes, crcs, offsets = self._slots, self._hashes, self._crcs, self._offsets
         slot, step = code % slots, (code >> 20) % slots or 1
         for probe in range(slots + _SCATTERED_PROBES):
-            # Then try one slot after the other, which reaches every slot.
+            # After the scattered probes, fall back to linear probing, which reaches every slot.
             slot = (slot + (step if probe < _SCATTERED_PROBES else 1)) % slots
             if not offsets[slot] or (hashes[slot] == code and crcs[slot] == crc):
                 return slot

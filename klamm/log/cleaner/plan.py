@@ -1,8 +1,8 @@
-"""What a compaction pass over a log does, and which log needs one most, by Kafka's rules.
+"""Measures how dirty a log is and plans its compaction pass, by Kafka's rules.
 
-The plan is made from the log on the event loop, and the pass uses only the plan. The dirty part starts at the cleaner's
-checkpoint, and ends before the first segment that must not be cleaned: the active one, the one with the last stable
-offset, or one with records younger than `min.compaction.lag.ms`.
+The log's state is captured on the event loop, and the pass uses only the plan. The dirty range starts at the cleaner
+checkpoint. It ends before the first segment that must not be cleaned: the active segment, the segment with the last
+stable offset, or a segment with records younger than `min.compaction.lag.ms`.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 _INT32_MAX: Final = (1 << 31) - 1
 ENTRY_BYTES: Final = 24
-"""Of a key in an offset map."""
+"""The bytes per key in Kafka's offset map."""
 SEGMENTS_PER_GROUP: Final = 32
-"""Like `retention.SEGMENTS_AT_ONCE`."""
+"""Limits the renames in one event loop iteration, like `retention.SEGMENTS_AT_ONCE`."""
 
 
 class CleanerSettings(NamedTuple):
@@ -40,7 +40,7 @@ class CleanerSettings(NamedTuple):
 
     @property
     def map_bytes(self) -> int:
-        """The memory for the map of one thread. Kafka's maps are arrays, with at most 2 GiB."""
+        """The size of each thread's offset map. Kafka's maps are arrays, which limits them to 2 GiB."""
         return min(self.dedupe_buffer_bytes // self.threads, _INT32_MAX)
 
     @property
@@ -50,7 +50,7 @@ class CleanerSettings(NamedTuple):
 
 
 def check_map_size(buffer_bytes: int, load_factor: float) -> None:
-    """Raises ValueError if the buffer of an offset map is too small for a single key."""
+    """Raise ValueError if the buffer of an offset map is too small for a single key."""
     if buffer_bytes // ENTRY_BYTES * load_factor <= 1:
         raise ValueError(f"log.cleaner.dedupe.buffer.size is too small for a key: {buffer_bytes} bytes")
 
@@ -60,23 +60,21 @@ class ChildEnded(Exception):
 
 
 class PlannedSegment(NamedTuple):
-    """A segment at the time of the plan."""
+    """A segment's base offset and size when the pass was planned."""
 
     base_offset: int
     size: int
 
 
 class LastRecord(NamedTuple):
-    """The last state of a live producer: the offset of its last data record, None if only a marker is left, and its
-    epoch.
-    """
+    """A live producer's epoch and the offset of its last data record, which is None if only a marker is left."""
 
     last_data_offset: int | None
     producer_epoch: int
 
 
 class CleaningPlan(NamedTuple):
-    """One pass over one log. `segments` are all that may be cleaned, from the first one on; times are in ms."""
+    """The input of one pass over a log. `segments` lists the cleanable segments from the log's start."""
 
     directory: str
     segments: list[PlannedSegment]
@@ -111,9 +109,10 @@ class Dirtiness(NamedTuple):
 def dirtiness(
     log: PartitionLog, checkpoint: int | None, now_ms: int, *, end_offset: int = INT64_MAX
 ) -> Dirtiness | None:
-    """How dirty a log is that was cleaned up to `checkpoint` (None: never); None if it has no cleanable bytes.
+    """Measure the dirty range of a log. Return None if no data precedes the first uncleanable segment.
 
-    `end_offset` limits the cleanable part.
+    `checkpoint` is the offset up to which the log is clean, or None if it was never cleaned. `end_offset` limits the
+    cleanable range.
     """
     first_dirty = log.log_start_offset if checkpoint is None else checkpoint
     if not log.log_start_offset <= first_dirty <= log.log_end_offset:
@@ -146,7 +145,10 @@ def _first_ms(log: PartitionLog, segment: LogSegment) -> int:
 
 
 def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[int]:
-    """The times until dirty segments reach the minimum or maximum lag, which may make a pass due. Raises OSError."""
+    """Yield the delays until each dirty segment reaches the minimum and the maximum compaction lag.
+
+    A pass may become due at these times. Raises OSError.
+    """
     config = log.config
     for segment, following in pairwise(log.segments):
         if following.base_offset > checkpoint and segment.size:
@@ -155,14 +157,15 @@ def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[i
 
 
 def is_due(log: PartitionLog, dirt: Dirtiness) -> bool:
-    """Whether a log needs a pass: it is dirty enough, or has been dirty for too long."""
+    """Return whether a log needs a pass, because it is dirty enough or has been dirty for too long."""
     return (dirt.delay_ms > 0 and dirt.cleanable_bytes > 0) or dirt.ratio > log.config.min_cleanable_dirty_ratio
 
 
 def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], CleaningPlan]:
-    """A function that makes the plan of a pass. Call it on another thread, as it reads files and may copy much data.
+    """Capture the log's state, and return a function that builds the plan from it.
 
-    It raises OSError, CorruptIndex.
+    Call that function off the event loop, because it reads files and may copy a lot of data. It raises OSError or
+    CorruptIndex.
     """
     config, directory, advances = log.config, log.directory, log.log_dir.ages.advances
     there = [(segment.base_offset, segment.size) for segment in log.segments]
@@ -197,11 +200,11 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
 def grouped(
     segments: list[PlannedSegment], index_bytes: list[tuple[int, int]], planned: CleaningPlan
 ) -> list[list[PlannedSegment]]:
-    """Groups of neighbouring segments that become one: within `segment.bytes`, `segment.index.bytes` and the offset
-    range.
+    """Split the segments into groups of adjacent segments, each of which is cleaned into one segment.
 
-    Kafka has no other limit. Here the size of a group is limited too, as its files are renamed on the event loop.
-    `index_bytes` has the sizes of each segment's offset and time index.
+    As in Kafka, a group stays within `segment.bytes`, `segment.index.bytes` and the 32-bit offset range. klamm also
+    limits the segment count, because the files are renamed on the event loop. `index_bytes` has the sizes of each
+    segment's offset index and time index.
     """
     groups: list[list[PlannedSegment]] = []
     total = offsets = times = 0

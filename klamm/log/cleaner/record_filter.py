@@ -1,7 +1,7 @@
-"""Parses the records of a batch for compaction: their positions and keys, and whether they have a value.
+"""Scans the records of a batch for compaction: their positions, their keys, and whether they are tombstones.
 
-These loops run once or twice for every record of a compacted log. They create no objects, but skip over varints in the
-bytes of the batch. Positions refer to the given bytes. Malformed records raise InvalidRecord.
+These loops run once or twice for every record of a compacted log, so they skip over the varints in place and create no
+record objects. Positions are indexes into `data`. Malformed records raise InvalidRecord.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from klamm.tuples import NamedTuple
 
 
 def iter_keys(data: bytes, position: int, end: int, count: int) -> Iterator[tuple[int, bytes | None]]:
-    """(offset delta, key as in the map, or None) of each of `count` records."""
+    """Yield (offset delta, key) for each of `count` records. The key is None or in the form of `map_key`."""
     for _ in range(count):
         size, at = read_varint(data, position)
         position = at + size
@@ -65,7 +65,10 @@ def put_keys(data: bytes, position: int, end: int, count: int, base_offset: int,
 
 
 class Kept(NamedTuple):
-    """What remains of a batch: the positions of its records, whether one is a tombstone, and how many had no key."""
+    """The records of a batch that compaction keeps.
+
+    `starts` has their positions, and `keyless` counts the records that were dropped for having no key.
+    """
 
     starts: list[int]
     has_tombstone: bool
@@ -82,9 +85,10 @@ def kept_records(
     latest_offset: int,
     keeps_tombstones: bool,
 ) -> Kept:
-    """Which of `count` records a pass keeps. `lookup` is that of the map, which is complete up to `latest_offset`.
+    """Select the records that a pass keeps. `lookup` queries the offset map, which covers up to `latest_offset`.
 
-    It keeps all records after `latest_offset`, and the latest one of each key unless it is an expired tombstone.
+    All records after `latest_offset` are kept, and so is the latest record of each key unless it is an expired
+    tombstone.
     """
     starts: list[int] = []
     keep = starts.append
@@ -148,10 +152,11 @@ def _check_end(position: int, end: int) -> None:
 def rewritten(
     data: bytes, starts: list[int], base_timestamp: int, fixed_timestamp: int | None, delete_horizon_ms: int | None
 ) -> tuple[bytes, int, int]:
-    """(the records at `starts` as written to a new batch, its base timestamp, their max timestamp).
+    """Encode the records at `starts` for a new batch. Return (records, base timestamp, max timestamp).
 
-    `base_timestamp` is that of the original batch; `fixed_timestamp` is the log append time, or None with create time.
-    The new base timestamp is the delete horizon (KIP-534), or without one that of the first record, as in Kafka.
+    `base_timestamp` is the original batch's. `fixed_timestamp` is the log append time, or None for create time. As in
+    Kafka, the new base timestamp is the delete horizon (KIP-534) if there is one, and otherwise the first record's
+    timestamp.
     """
     new_base = delete_horizon_ms
     max_timestamp = NO_TIMESTAMP

@@ -10,12 +10,12 @@ CHECK_INTERVAL_MS: Final = 300.0
 
 
 class Throttle:
-    """Blocks in `spend` to keep the rate, which it checks every 300 ms like Kafka."""
+    """Limits the I/O rate by blocking in `spend`. Like Kafka, it checks the rate every 300 ms."""
 
     def __init__(self, bytes_per_second: float, now_ms: Callable[[], float], wait: Callable[[float], object]) -> None:
-        """`now_ms` is a monotonic clock, `wait(seconds)` blocks the calling thread."""
+        """Create a throttle. `now_ms` is a monotonic clock, and `wait(seconds)` blocks the calling thread."""
         self.bytes_per_second = bytes_per_second
-        """May be changed at any time."""
+        """The limit, which may be changed at any time."""
         self._now_ms = now_ms
         self._wait = wait
         self._since_ms = now_ms()
@@ -23,7 +23,7 @@ class Throttle:
         self._lock = threading.Lock()
 
     def spend(self, size: int) -> None:
-        """Count `size` bytes read or written. Called on a cleaner thread."""
+        """Count `size` bytes of I/O, and sleep if the rate is exceeded. Called on a cleaner thread."""
         with self._lock:
             self._spent_bytes += size
             now_ms = self._now_ms()

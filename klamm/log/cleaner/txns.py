@@ -1,7 +1,7 @@
-"""The transactions of a log during a compaction pass, which reads its batches in order.
+"""Tracks a log's transactions while a compaction pass reads its batches in order.
 
-Records of aborted transactions are removed. A marker may be removed if the pass has read no batch of its transaction,
-as an earlier pass has removed them all. These are the rules of Kafka's CleanedTransactionMetadata.
+Records of aborted transactions are removed. A marker may be removed if the pass has seen no batch of its transaction,
+which means that an earlier pass has removed them all. These are the rules of Kafka's CleanedTransactionMetadata.
 """
 
 from __future__ import annotations
@@ -13,19 +13,17 @@ if TYPE_CHECKING:
 
 
 class CleanedTransactions:
-    """The open transactions at the current position. `aborted` has the aborted transactions of all segments of the
-    pass.
-    """
+    """The transactions that are open at the read position. `aborted` lists all aborted transactions in the pass."""
 
     __slots__ = ("_aborted", "_committed", "_next", "_ongoing", "retained")
 
     def __init__(self, aborted: list[AbortedTxn]) -> None:
         self._aborted = sorted(aborted, key=lambda txn: txn.first_offset)
         self._next = 0
-        self._ongoing: dict[int, tuple[AbortedTxn, bool]] = {}  # by producer id: whether a batch of it was read
+        self._ongoing: dict[int, tuple[AbortedTxn, bool]] = {}  # by producer id; True once a batch was read
         self._committed: set[int] = set()
         self.retained: list[AbortedTxn] = []
-        """The aborted transactions whose marker is kept: the entries of the cleaned segment's index."""
+        """The aborted transactions whose marker is kept. They form the cleaned segment's transaction index."""
 
     def _begin_up_to(self, offset: int) -> None:
         aborted = self._aborted
@@ -35,7 +33,7 @@ class CleanedTransactions:
             self._next += 1
 
     def is_aborted(self, producer_id: int, last_offset: int) -> bool:
-        """Whether a transactional data batch belongs to an aborted transaction."""
+        """Record a transactional data batch, and return whether its transaction was aborted."""
         self._begin_up_to(last_offset)
         found = self._ongoing.get(producer_id)
         if found is None:

@@ -1,4 +1,4 @@
-"""The log directories of a node hold its partitions, and fail one by one.
+"""Manages a node's log directories and the partitions in them. Each directory can fail on its own.
 
-Begin with `log_dirs.py`; `scan.py` and `loading.py` run at the start.
+Begin with `log_dirs.py`. `scan.py` and `loading.py` run at startup.
 """

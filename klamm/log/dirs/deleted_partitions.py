@@ -1,8 +1,8 @@
-"""Work that is left from deleted partitions, and must finish before new ones with the same names are created.
+"""Cleanup after a partition is deleted, which must finish before a new partition with the same name is created.
 
-Checkpoints may still have the offsets of a deleted partition, and after a crash they would be applied to the new one.
-Syncs may still run, on the path that the new partition gets. And a drive of Windows does not rename the directory while
-any program has a file in it open.
+Three things can be left over. The checkpoint files may still have the deleted partition's offsets, which a crash would
+apply to the new partition. Syncs may still be running on the path that the new partition gets. And on a Windows drive,
+the directory cannot be renamed while any program has a file in it open.
 """
 
 from __future__ import annotations
@@ -24,26 +24,32 @@ _STALE_MAX: Final = 4096
 
 
 class DeletedPartitions:
-    """`settling` is for callers on the event loop, `settle_now` for callers that can wait."""
+    """Tracks the pending cleanup of deleted partitions. `settling` waits for it asynchronously, `settle_now` blocks."""
 
     def __init__(self, directories: Sequence[LogDir]) -> None:
         self._stale: dict[LogDir, set[TopicPartition]] = {directory: set() for directory in directories}
         """Partitions that are no longer in a directory, but may be in its checkpoints."""
         self._writes: dict[LogDir, Reply[None]] = {}
         self._busy: dict[TopicPartition, list[PartitionLog]] = {}
-        """Deleted logs with running jobs. A partition that moves has two logs. See `_path_key`."""
+        """Deleted logs with running jobs, by `_path_key`.
+
+        A partition that is moving between directories has two logs.
+        """
         self._renames: dict[LogDir, dict[TopicPartition, list[Callable[[], None]]]] = {}
-        """Those of directories in use, by `_path_key`."""
+        """Renames to retry because the partition's directory was in use, by log directory and `_path_key`."""
 
     def add(self, log: PartitionLog) -> None:
-        """Add a deleted log."""
+        """Start tracking a log that was just deleted."""
         key = log.topic, log.partition
         self.note_stale(log.log_dir, (key,))
         if log.jobs.running or log.has_pending_writes:
             self._busy.setdefault(_path_key(key), []).append(log)
 
     def retire(self, directory: LogDir, key: TopicPartition, rename: Callable[[], None]) -> None:
-        """Call `rename` until it has moved a partition's directory away. Raises OSError if the disk fails."""
+        """Call `rename` to move a partition's directory away, and retry later while the directory is in use.
+
+        Raises OSError if the disk fails.
+        """
         try:
             _rename_unless_removed(directory, rename)
         except OSError as error:
@@ -62,7 +68,7 @@ class DeletedPartitions:
             del self._renames[directory]
 
     def rename_now(self, directory: LogDir) -> None:
-        """Try the renames that were refused."""
+        """Retry all pending renames in a log directory."""
         for key in list(self._renames.get(directory, ())):
             try:
                 self._rename(directory, key)
@@ -85,9 +91,9 @@ class DeletedPartitions:
             self._write(directory)
 
     def settling(self, key: TopicPartition) -> Reply[None] | None:
-        """What a new partition of that name has to wait for; None for nothing. Call this again when it is done.
+        """Return what a new partition named `key` must wait for, or None. Call this again when the wait is over.
 
-        It ends with a FileInUse if the partition has to be created later.
+        The reply fails with FileInUse if the partition can only be created later.
         """
         for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
@@ -119,7 +125,7 @@ class DeletedPartitions:
         return reply
 
     def settle_now(self, directory: LogDir, key: TopicPartition) -> None:
-        """Finish the work before a partition is created in a directory. Raises OSError."""
+        """Block until the cleanup for `key` is done, so that it can be created in `directory`. Raises OSError."""
         for busy in self._busy.pop(_path_key(key), ()):
             if busy.has_pending_writes:
                 busy.log_dir.writer.drain()
@@ -131,7 +137,7 @@ class DeletedPartitions:
 
 
 def _rename_unless_removed(directory: LogDir, rename: Callable[[], None]) -> None:
-    """Call `rename`, and ignore that the user has removed the partition's directory. Raises OSError."""
+    """Call `rename`, ignoring the error if the user has removed the partition's directory. Raises OSError."""
     try:
         rename()
     except FileNotFoundError:
@@ -140,5 +146,5 @@ def _rename_unless_removed(directory: LogDir, rename: Callable[[], None]) -> Non
 
 
 def _path_key(key: TopicPartition) -> TopicPartition:
-    """Where the file system ignores case, the jobs of `Pay-0` would write into a new `pay-0`."""
+    """Lowercase the topic: on a case-insensitive file system, jobs of `Pay-0` would write into a new `pay-0`."""
     return key[0].lower(), key[1]

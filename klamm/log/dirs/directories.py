@@ -1,7 +1,7 @@
-"""The log directories of a node without their partitions: identity, health, and how they were last shut down.
+"""The identity, health and shutdown state of a node's log directories, apart from the partitions in them.
 
-Their `meta.properties` must match before anything in them is used. A directory with an unreadable identity is taken
-offline. A directory of another node prevents the start.
+All `meta.properties` files must agree before anything in the directories is used. A directory whose file is unreadable
+is taken offline. A directory that belongs to another node makes startup fail.
 """
 
 from __future__ import annotations
@@ -37,10 +37,9 @@ class Directories:
         self._clean_epochs: dict[str, int] = {}
 
     def open(self) -> MetaProperties | None:
-        """Lock the directories and read their identity; None if none is formatted.
+        """Lock the directories and return their `meta.properties`, or None if no directory is formatted.
 
-        A directory that cannot be used is offline from the start, unless it is the only one. Raises LogDirError,
-        InvalidMetaProperties.
+        An unusable directory starts offline. Raises LogDirError if no directory is usable, or InvalidMetaProperties.
         """
         opened = _open_all(self.directories)
         try:
@@ -63,7 +62,7 @@ class Directories:
                 self.directory_ids[directory.path] = directory_id
 
     def take_clean_shutdowns(self) -> dict[str, bool]:
-        """Which directories were shut down cleanly, by path. The first call removes the files that say so."""
+        """Return whether each directory was shut down cleanly, by path. The first call removes the marker files."""
         if self._is_clean is None:
             self._is_clean = {}
             epochs: set[int | None] = set()
@@ -87,7 +86,7 @@ class Directories:
         return self._is_clean
 
     def _restore_clean_shutdown(self, directory: LogDir) -> None:
-        """Write the removed file again, as nothing in the directory has changed. Raises OSError."""
+        """Put back the clean shutdown marker of a directory in which nothing has changed. Raises OSError."""
         if directory.path in self._clean_epochs:
             directory.write_clean_shutdown(self._clean_epochs[directory.path])
 
@@ -98,27 +97,27 @@ class Directories:
 
     @property
     def online(self) -> list[LogDir]:
-        """The healthy directories for partitions."""
+        """The healthy directories that hold partitions, which excludes a separate metadata directory."""
         return [directory for directory in self.healthy if directory.holds_partitions]
 
     @property
     def failed(self) -> list[LogDir]:
-        """The directories for partitions that have failed."""
+        """The failed directories among those that hold partitions."""
         return [d for d in self.directories if d.holds_partitions and d.failure is not None]
 
     @property
     def has_offline(self) -> bool:
-        """Whether a directory for partitions has failed, now or at the start."""
+        """Whether a directory that holds partitions has failed, at startup or later."""
         return bool(self.failed)
 
     @property
     def registered_ids(self) -> list[bytes]:
-        """The ids of the online directories in Kafka's order: as two signed numbers."""
+        """The ids of the online directories, sorted like Kafka's Uuid: as two signed 64-bit numbers."""
         return sorted((self.directory_ids[directory.path] for directory in self.online), key=_signed)
 
     @property
     def cordoned_ids(self) -> list[bytes]:
-        """The ids of the cordoned directories, in the same order."""
+        """The ids of the cordoned directories, sorted like `registered_ids`."""
         return sorted((self.directory_ids[d.path] for d in self.online if d.path in self.cordoned), key=_signed)
 
 
@@ -132,7 +131,7 @@ def _signed(directory_id: bytes) -> tuple[int, int]:
 
 
 def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
-    """Lock the directories; returns those that can be used. Raises LogDirError, and then releases them all."""
+    """Lock the directories and return the usable ones. On LogDirError, all locks are released again."""
     opened: list[LogDir] = []
     seen = set()
     try:
@@ -152,9 +151,9 @@ def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
 
 
 def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaProperties | None, dict[str, bytes]]:
-    """Read every `meta.properties`; returns its content, and path to directory id of the formatted directories.
+    """Read every `meta.properties`. Return the node's identity, and the formatted directories' ids by path.
 
-    Adds a directory id where an old file has none. Raises LogDirError.
+    An old file without a directory id gets one. Raises LogDirError.
     """
     identity: MetaProperties | None = None
     first = ""

@@ -1,6 +1,6 @@
-"""Moving a replica to another log directory: a second log with the suffix `-future` (KIP-113).
+"""Moves a replica to another log directory through a future log, whose name ends in `-future` (KIP-113).
 
-It is filled while the current log serves requests, and then replaces it.
+The future log is filled while the current log serves requests, and then replaces it.
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> Partitio
 
 
 def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
-    """Copy about `max_bytes` of the missing batches to `future`; returns the number of copied bytes.
+    """Copy about `max_bytes` of the missing batches to `future`, and return the number of bytes copied.
 
-    Follows if the current log was truncated or its start has advanced. Records that are not written yet are not copied.
-    `future` must have no pending writes. Raises KafkaError.
+    Truncations and log start offset changes of `current` are applied first. Records that are not written yet are not
+    copied. `future` must have no pending writes. Raises KafkaError.
     """
     if future.log_end_offset < current.log_start_offset:
         future.truncate_fully(current.log_start_offset)
@@ -66,7 +66,7 @@ def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> in
 
 
 def _follow_cuts(current: PartitionLog, future: PartitionLog) -> None:
-    """Truncate `future` to where both logs are equal, epoch by epoch (KIP-101)."""
+    """Truncate `future` to the point where it diverges from `current`, epoch by epoch (KIP-101)."""
     while future.epochs.latest_epoch >= 0:
         epoch, end_offset = current.end_offset_for_epoch(future.epochs.latest_epoch)
         if epoch == future.epochs.latest_epoch and end_offset >= future.log_end_offset:
@@ -82,7 +82,7 @@ def _follow_cuts(current: PartitionLog, future: PartitionLog) -> None:
 
 
 def is_caught_up(current: PartitionLog, future: PartitionLog) -> bool:
-    """Whether `future` has all written records."""
+    """Return whether `future` has all records that `current` has written."""
     return not future.has_pending_writes and future.log_end_offset == current.log_end_offset
 
 
@@ -97,15 +97,16 @@ def catch_up(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int
 
 
 def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
-    """Replace `current` by `future`; returns the log with its final name. On KAFKA_STORAGE_ERROR `current` stays.
+    """Replace `current` with `future`, and return the log under its final name.
 
-    `future` was synced before, except for the last records, so this is short. As in Kafka, the new log gets its name
-    first, and then `current` is deleted: if its directory fails then, the partition is still served.
+    On KAFKA_STORAGE_ERROR, `current` stays in use. This is quick, because `future` is already synced except for its
+    last records. As in Kafka, the new log is renamed before `current` is deleted, so the partition is still served if
+    the old directory fails in between.
     """
     key = current.topic, current.partition
     high_watermark, log_start_offset = current.high_watermark, current.log_start_offset
     directory = future.log_dir
-    # An epoch may have no records, or have lost them to compaction.
+    # Copy the epochs too: an epoch may have no records, or have lost them to compaction.
     future.epochs.replace_by(current.epochs)
     future.close()
     path = f"{directory.path}/{current.topic}-{current.partition}"

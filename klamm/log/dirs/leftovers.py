@@ -1,6 +1,7 @@
-"""Partition directories with a suffix: being deleted, moved from another log directory, or strays.
+"""Handles partition directories whose names end in `-delete`, `-future` or `-stray`.
 
-Like Kafka, klamm removes a partition by one rename, and finishes the rest at the next start if necessary.
+Like Kafka, klamm deletes a partition with a single rename and removes the files later, at the next startup if
+necessary.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _PARTITION: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d{1,10})\Z", re.AS
 
 
 class PartitionName(NamedTuple):
-    """The parsed name of a partition directory; `suffix` is empty or one of the three."""
+    """The parsed name of a partition directory. `suffix` is empty, `-delete`, `-future` or `-stray`."""
 
     topic: str
     partition: int
@@ -37,7 +38,7 @@ class PartitionName(NamedTuple):
 
 
 def parse_name(name: str) -> PartitionName | None:
-    """Parse the name of a directory; None if no partition directory can have it."""
+    """Parse the name of a partition directory. Return None if the name is invalid."""
     suffixed = _SUFFIXED.match(name)
     if suffixed is None and name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX)):
         return None
@@ -48,15 +49,15 @@ def parse_name(name: str) -> PartitionName | None:
 
 
 def suffixed_name(topic: str, index: int, suffix: str, entropy: Entropy) -> str:
-    """The new name of a partition directory. A long topic is shortened, so that the name fits into 255 bytes."""
+    """Return a unique directory name with `suffix`. A long topic name is shortened to fit into 255 bytes."""
     rest = f"-{index}.{entropy.uuid().hex()}{suffix}"
     return topic[: _NAME_BYTES_MAX - len(rest)] + rest
 
 
 def topic_id_of(disk: Disk, path: str) -> bytes | None:
-    """The topic id in a partition directory. Raises OSError for an invalid file:
+    """Return the topic id stored in a partition directory, or None.
 
-    Kafka then takes the log directory offline.
+    An invalid file raises OSError, because Kafka takes the log directory offline in that case.
     """
     try:
         return partition_metadata.read_topic_id(disk, f"{path}/{partition_metadata.FILE}")
@@ -86,7 +87,7 @@ def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str
 
 
 def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -> None:
-    """Continue an unfinished delete; log a warning for other directories, which are kept."""
+    """Resume an unfinished deletion. Stray and future directories are kept, with a warning."""
     path = f"{directory.path}/{name}"
     if parsed.suffix == DELETE_SUFFIX:
         directory.delete_later([path], delay_ms)
@@ -97,12 +98,12 @@ def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -
 
 
 def leave_alone(path: str) -> None:
-    """Keep an unfinished move that cannot continue, as its replica is not on this node."""
+    """Warn about a future log that is kept unused, because its replica is not on this node."""
     _logger.warning("%s is an unfinished move of a replica, and not used", path)
 
 
 def promote(directory: LogDir, name: str, parsed: PartitionName, reason: str) -> None:
-    """Remove the suffix of a partition directory. Raises OSError."""
+    """Rename a suffixed partition directory to its plain name. Raises OSError."""
     target = f"{parsed.topic}-{parsed.partition}"
     directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}")
     directory.disk.fsync_directory(directory.path)

@@ -1,6 +1,6 @@
-"""Loads all partitions of the log directories at the start, in parallel and with progress.
+"""Loads the partitions of all log directories at startup, in parallel and with progress reports.
 
-The threads of a `Loading` only touch files and its own results. `LogDirs` then takes these over, on the event loop.
+The loader threads touch only files and their own results. `LogDirs` then takes over the results on the event loop.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ class Loading:
     ) -> None:
         self.logs: list[PartitionLog] = []
         self.futures: list[PartitionLog] = []
-        """The new logs of unfinished moves."""
+        """The future logs of unfinished moves between directories."""
         self.failures: list[tuple[LogDir, OSError]] = []
         self.strays: list[tuple[LogDir, str, PartitionName]] = []
         self.start_error: Exception | None = None
-        """An error that prevents the start."""
+        """An error that makes startup fail."""
         self.plans = plans
         self._config_of = config_of
         self._assigned_directory = assigned_directory
@@ -67,7 +67,7 @@ class Loading:
         self._began_ms = self._reported_ms = clock.monotonic_ms()
 
     def assigned_directory_of(self, log: PartitionLog) -> bytes | None:
-        """The id of the log directory that the metadata has for this replica; None if it has none."""
+        """Return the id of the log directory that the metadata assigns to this replica, or None."""
         return (
             None
             if self._assigned_directory is None
@@ -75,7 +75,7 @@ class Loading:
         )
 
     def stop(self) -> None:
-        """Start to load no further log."""
+        """Stop after the logs that are currently loading."""
         self._is_stopped = True
 
     @property

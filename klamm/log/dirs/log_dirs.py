@@ -1,8 +1,8 @@
-"""All log directories of a node and the partitions in them.
+"""Manages all log directories of a node and the partitions in them, like Kafka's LogManager.
 
-Opens and locks the directories, loads their partitions, creates and deletes partitions, writes checkpoints. The node
-has the timers: it calls `checkpoint_*`, `check_retention` and `flush_due` at Kafka's intervals. A directory that fails
-takes its partitions offline; the others keep working.
+`LogDirs` locks the directories, loads their partitions, creates and deletes partitions, and writes checkpoints. It has
+no timers: the node calls `checkpoint_*`, `check_retention` and `flush_due` at Kafka's intervals. When a directory
+fails, its partitions go offline and the other directories keep working.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _logger = logging.getLogger(__name__)
 
 _LOGS_PER_STEP: Final = 8
 _BAD_NAME: Final = frozenset({errno.EINVAL, errno.ENAMETOOLONG})
-"""The errors of a file system, such as a share of Windows, that has rules of its own for names."""
+"""The errors with which a file system rejects a name, as a Windows share may."""
 _CHECKPOINTED: Final[dict[str, Callable[[PartitionLog], int | None]]] = {
     checkpoint.RECOVERY_POINT: lambda log: log.recovery_point,
     checkpoint.HIGH_WATERMARK: lambda log: log.high_watermark,
@@ -55,11 +55,14 @@ _CHECKPOINTED: Final[dict[str, Callable[[PartitionLog], int | None]]] = {
         log.log_start_offset if log.log_start_offset > log.segments[0].base_offset else None
     ),
 }
-"""The entry of a log in each checkpoint. The start offset needs none if the name of the first segment shows it."""
+"""How to get a log's entry for each checkpoint file.
+
+The log start offset is omitted if it equals the first segment's base offset.
+"""
 
 
 class LogDirDescription(NamedTuple):
-    """For DescribeLogDirs. `partitions` maps (topic, partition) to (size in bytes, end offset)."""
+    """A directory's DescribeLogDirs result. `partitions` maps (topic, partition) to (size in bytes, end offset)."""
 
     path: str
     error: int
@@ -69,18 +72,18 @@ class LogDirDescription(NamedTuple):
 
 
 class Cleaner(Protocol):
-    """What the directories need of the log cleaner, which depends on them (`cleaner/log_cleaner.py`)."""
+    """The interface of `cleaner/log_cleaner.py` that `LogDirs` uses. A protocol avoids an import cycle."""
 
     def does_retention_of(self, log: PartitionLog) -> bool:
-        """Whether the cleaner deletes old segments of a log."""
+        """Return whether the cleaner applies retention to `log`."""
         ...
 
     def forget(self, key: TopicPartition) -> None:
-        """A partition is being deleted."""
+        """Drop the state of a partition that is being deleted."""
         ...
 
     def log_was_cut(self, log_dir: LogDir) -> None:
-        """Logs of a directory were truncated. Raises OSError."""
+        """Lower the cleaner checkpoint after logs in `log_dir` were truncated. Raises OSError."""
         ...
 
     def close(self) -> None:
@@ -89,7 +92,7 @@ class Cleaner(Protocol):
 
 
 class LogDirs(Directories):
-    """The partitions of a node, by (topic, partition). Call `open`, `load`, and at the end `close`."""
+    """The partition logs of a node, by (topic, partition). Call `open`, then `load`, and finally `close`."""
 
     def __init__(
         self,
@@ -104,7 +107,10 @@ class LogDirs(Directories):
         recovery_threads_per_directory: int = 1,
         metadata_path: str | None = None,
     ) -> None:
-        """`metadata_path` is the directory of the metadata log if it is not in `paths`. It holds no partitions."""
+        """Set up the directories without opening them.
+
+        `metadata_path` is the metadata log's directory if that is not one of `paths`. It holds no other partitions.
+        """
         self.disk = disk
         self.runtime = runtime
         clock = runtime.kafka_clock
@@ -124,23 +130,26 @@ class LogDirs(Directories):
             directory.checkpoints.offsets_of_logs = partial(self._checkpoint_offsets, directory)
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.futures: dict[TopicPartition, PartitionLog] = {}
-        """The new logs of partitions that move to another directory (`future_log.py`)."""
+        """The future logs of partitions that are moving to another directory (`future_log.py`)."""
         self.logs_in: dict[LogDir, dict[TopicPartition, PartitionLog]] = {directory: {} for directory in directories}
-        """Both kinds of logs, by directory."""
+        """Current and future logs, by directory."""
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Lane(runtime.steps)
         self._deletions = Lane(runtime.steps)
-        """Retention that waits for a sync. It has its own lane, so that a slow disk does not delay the rounds."""
+        """Runs retention that waits for a sync.
+
+        The separate lane keeps a slow disk from delaying the periodic rounds.
+        """
         self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
         self._obsolete: set[str] = set()
         self.cleaner: Cleaner | None = None
-        """Compacts these logs; closed with them."""
+        """The log cleaner, which is closed together with the logs."""
         self.on_offline: Callable[[LogDir, bytes | None, list[PartitionLog]], None] | None = None
         """Called with a directory that has failed, its id, and the logs that were in it."""
         self._is_loaded = False
 
-    # -- starting --
+    # -- startup --
 
     def open(self) -> MetaProperties | None:
         """Lock the directories and read their identity, see `Directories.open`."""
@@ -157,15 +166,15 @@ class LogDirs(Directories):
     ) -> None:
         """Open every partition on this thread, with recovery after an unclean shutdown. Raises LogDirError.
 
-        `config_of` returns the configuration of a topic by name. `progress` gets (done, total).
-        `assigned_directory` decides which partitions the metadata has here; the others become strays.
+        `config_of` returns a topic's config by name. `progress` is called with (done, total). `assigned_directory`
+        tells which partitions the metadata assigns to this node. All other partitions become strays.
         """
         loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
         do_at_once(loading.run(InlineIo()))
         self.finish_load(loading)
 
     def survey(self, assigned_directory: AssignedDirectory | None = None) -> DirectoryScan:
-        """The first part of `load`, which changes no partition. Raises LogDirError."""
+        """Scan the directories without changing any partition. This is the first step of `load`. Raises LogDirError."""
         is_clean = self.take_clean_shutdowns()
         directories = {
             directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
@@ -178,7 +187,10 @@ class LogDirs(Directories):
         config_of: Callable[[str], LogConfig] | None = None,
         progress: Progress | None = None,
     ) -> Loading:
-        """The second part of `load`. Execute `run` of the result, which may call `progress` on any thread."""
+        """Return the loader for the scanned partitions. This is the second step of `load`.
+
+        The caller executes the loader's `run`, which may call `progress` on any thread.
+        """
         return Loading(
             survey.prepare(self.default_config.file_delete_delay_ms),
             config_of or (lambda _: self.default_config),
@@ -189,7 +201,10 @@ class LogDirs(Directories):
         )
 
     def finish_load(self, loading: Loading) -> None:
-        """The last part of `load`. Raises LogDirError, and any other error that prevents the start."""
+        """Start serving the loaded logs. This is the last step of `load`.
+
+        Raises LogDirError, or any other error from loading that makes startup fail.
+        """
         if loading.start_error is not None:
             raise loading.start_error
         for directory, error in loading.failures:
@@ -211,10 +226,12 @@ class LogDirs(Directories):
         for plan in loading.plans:
             logs = [log for log in (*loading.logs, *loading.futures) if log.log_dir is plan.directory]
             if any(log.recovery_point < plan.recovery_points.get((log.topic, log.partition), 0) for log in logs):
-                self._recovery_point_lowered(plan.directory)  # it must not cover records that are appended from now on
+                self._recovery_point_lowered(plan.directory)  # the old checkpoint must not cover new records
 
     def _add_loaded(self, log: PartitionLog, loading: Loading) -> None:
-        """Serve a loaded log. If two directories have the partition, the metadata decides, unless one is empty."""
+        """Serve a loaded log. If two directories have the partition, prefer the non-empty copy, then the
+        assigned one.
+        """
         other = self.get(log.topic, log.partition)
         if other is None:
             self.add(log)
@@ -251,7 +268,7 @@ class LogDirs(Directories):
             directory.fail(error)
 
     def _add_loaded_future(self, future: PartitionLog) -> None:
-        """Continue the move of a partition, if its current log is still the one that moves."""
+        """Resume a partition's move between directories, if the future log still matches the current log."""
         current = self.get(future.topic, future.partition)
         if (
             current is not None
@@ -266,7 +283,7 @@ class LogDirs(Directories):
             leave_alone(future.directory)
 
     def open_metadata_log(self, config: LogConfig, directory: LogDir | None = None) -> PartitionLog:
-        """The log of `__cluster_metadata-0`, by default in the first directory. After `open`. Raises OSError."""
+        """Open the `__cluster_metadata-0` log, by default in the first directory. Call after `open`. Raises OSError."""
         directory = directory or self.directories[0]
         key = (METADATA_TOPIC, 0)
         self.metadata_log = recovery.open_log(
@@ -283,7 +300,10 @@ class LogDirs(Directories):
         return self.metadata_log
 
     def remove_obsolete(self) -> None:
-        """Remove what `open_metadata_log` has left, as a refused start changes no file. Raises OSError."""
+        """Delete the obsolete files that `open_metadata_log` found. Raises OSError.
+
+        The deletion is deferred so that a refused startup changes no file.
+        """
         for path in sorted(self._obsolete):
             self.disk.remove(path)
 
@@ -295,12 +315,12 @@ class LogDirs(Directories):
         self.logs[key] = self.logs_in[log.log_dir][key] = log
 
     def add_future(self, log: PartitionLog) -> None:
-        """Move a partition to another directory by filling `log`."""
+        """Register `log` as the future log of a partition that is moving to another directory."""
         key = log.topic, log.partition
         self.futures[key] = self.logs_in[log.log_dir][key] = log
 
     def get(self, topic: str, partition: int) -> PartitionLog | None:
-        """The log of a partition; None if it is not on this node."""
+        """Return the log of a partition, or None if it is not on this node."""
         return self.logs.get((topic, partition))
 
     def create(
@@ -313,11 +333,11 @@ class LogDirs(Directories):
         *,
         is_refill: bool = False,
     ) -> PartitionLog:
-        """Create a partition in the directory that the metadata names, or in the one with the fewest partitions.
+        """Create a partition's log in the assigned directory, or else in the directory with the fewest partitions.
 
-        Returns an existing log with that topic id. `directory_id` is None or UNASSIGNED_DIR for a new replica.
-        `is_refill`: the log replaces a lost one, until `end_refill`. Raises KafkaError: KAFKA_STORAGE_ERROR,
-        INCONSISTENT_TOPIC_ID.
+        An existing log with the same topic id is returned instead. `directory_id` is None or UNASSIGNED_DIR for a new
+        replica. `is_refill` marks the log as the replacement of a lost replica until `end_refill` is called. Raises
+        KafkaError (KAFKA_STORAGE_ERROR or INCONSISTENT_TOPIC_ID).
         """
         log = self.logs.get((topic, partition))
         if log is not None:
@@ -352,10 +372,11 @@ class LogDirs(Directories):
         raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"no log directory is online for {topic}-{partition}")
 
     def _candidates(self, topic: str, partition: int, directory_id: bytes | None) -> list[LogDir]:
-        """The directories for a partition that is not on this node, best first. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        """Return the directories in which a new partition may be created, best first. Raises KAFKA_STORAGE_ERROR.
 
-        As in Kafka, if the directory named by the metadata is gone (its disk was replaced, or it was removed from
-        `log.dirs`), the replica starts empty in another one. But while a directory is offline, it may be there.
+        As in Kafka, if the assigned directory is gone (its disk was replaced, or it was removed from `log.dirs`), the
+        replica starts empty in another one. That is refused while any directory is offline, because the replica may be
+        there.
         """
         if directory_id is not None and directory_id != UNASSIGNED_DIR:
             named = [d for d in self.online if self.directory_ids.get(d.path) == directory_id]
@@ -373,7 +394,7 @@ class LogDirs(Directories):
         return sorted(free, key=lambda directory: len(self.logs_in[directory])) or online[:1]
 
     def end_refill(self, topic: str, partition: int) -> None:
-        """The log of a lost replica counts again. Raises KAFKA_STORAGE_ERROR."""
+        """Remove the refill marker of a lost replica that is back in sync. Raises KAFKA_STORAGE_ERROR."""
         if (log := self.logs.get((topic, partition))) is not None:
             try:
                 self.disk.remove(f"{log.directory}/{REFILLING}")
@@ -381,16 +402,16 @@ class LogDirs(Directories):
                 raise log.log_dir.fail(error) from error
 
     def settling(self, topic: str, partition: int) -> Reply[None] | None:
-        """What `create` would wait for: work left from a deleted partition of that name. None if there is none."""
+        """Return the pending cleanup of a deleted partition with this name, on which `create` would block, or None."""
         return self._deleted.settling((topic, partition))
 
     def directory_id_of(self, topic: str, partition: int) -> bytes | None:
-        """The id of the directory with a partition's log; None if it is not on this node."""
+        """Return the id of the directory that holds a partition, or None if it is not on this node."""
         log = self.logs.get((topic, partition))
         return None if log is None else self.directory_ids.get(log.log_dir.path)
 
     def delete(self, topic: str, partition: int) -> None:
-        """Remove a partition at once, and its files after `file.delete.delay.ms`. Raises KAFKA_STORAGE_ERROR."""
+        """Remove a partition now, and its files after `file.delete.delay.ms`. Raises KAFKA_STORAGE_ERROR."""
         if self.cleaner is not None:
             self.cleaner.forget((topic, partition))
         log = self.logs.pop((topic, partition), None)
@@ -398,7 +419,7 @@ class LogDirs(Directories):
             self.discard(log)
 
     def delete_future(self, topic: str, partition: int) -> None:
-        """Cancel the move of a partition: delete its new log as `delete` does. Raises KAFKA_STORAGE_ERROR."""
+        """Cancel a partition's move by deleting its future log. Raises KAFKA_STORAGE_ERROR."""
         future = self.futures.pop((topic, partition), None)
         if future is not None and future.log_dir.failure is None:
             self.discard(future)
@@ -410,7 +431,7 @@ class LogDirs(Directories):
         self._deleted.add(log)
 
         def rename() -> None:
-            log.close_files()  # each time: a waiting read may have opened one again
+            log.close_files()  # on every retry, because a waiting read may have reopened a file
             begin_delete(directory, name, *key, log.config.file_delete_delay_ms, wait=False)
 
         try:
@@ -419,13 +440,13 @@ class LogDirs(Directories):
             raise directory.fail(error) from error
 
     def settle_now(self, directory: LogDir, topic: str, partition: int) -> None:
-        """Finish the work of a deleted partition, before one of that name is created. Raises OSError."""
+        """Block until a deleted partition is cleaned up, so that its name can be reused. Raises OSError."""
         self._deleted.settle_now(directory, (topic, partition))
 
     # -- failures --
 
     def _on_failure(self, directory: LogDir) -> None:
-        # The caller that met the error still uses the log: wait until it has returned.
+        # The caller that hit the error is still using the log, so wait until it has returned.
         self.runtime.clock.call_soon(lambda: self._take_offline(directory))
 
     def _take_offline(self, directory: LogDir) -> None:
@@ -448,15 +469,15 @@ class LogDirs(Directories):
     # -- periodic work --
 
     def checkpoint_high_watermarks(self) -> None:
-        """Every `replica.high.watermark.checkpoint.interval.ms` (5 s)."""
+        """Write the high watermarks. Called every `replica.high.watermark.checkpoint.interval.ms` (5 s)."""
         self._write_checkpoints(checkpoint.HIGH_WATERMARK)
 
     def checkpoint_recovery_points(self) -> None:
-        """Every `log.flush.offset.checkpoint.interval.ms` (60 s)."""
+        """Write the recovery points. Called every `log.flush.offset.checkpoint.interval.ms` (60 s)."""
         self._write_checkpoints(checkpoint.RECOVERY_POINT)
 
     def checkpoint_log_start_offsets(self) -> None:
-        """Every `log.flush.start.offset.checkpoint.interval.ms` (60 s). Only offsets that no file name shows."""
+        """Write the log start offsets. Called every `log.flush.start.offset.checkpoint.interval.ms` (60 s)."""
         self._write_checkpoints(checkpoint.LOG_START_OFFSET)
 
     def _write_checkpoints(self, name: str) -> None:
@@ -464,7 +485,7 @@ class LogDirs(Directories):
             directory.checkpoints.write((name,))
 
     def _all_logs(self, directory: LogDir) -> dict[TopicPartition, PartitionLog]:
-        """Every log in a directory, including the metadata log."""
+        """Return every log in a directory, including the metadata log."""
         logs, own = self.logs_in[directory], self.metadata_log
         return logs if own is None or own.log_dir is not directory else {**logs, (own.topic, own.partition): own}
 
@@ -482,7 +503,10 @@ class LogDirs(Directories):
             raise directory.fail(error) from error
 
     def check_retention(self, now_ms: int) -> None:
-        """Every `log.retention.check.interval.ms` (5 min): delete old segments of all logs that the cleaner leaves."""
+        """Delete old segments of all logs that the cleaner does not handle.
+
+        Called every `log.retention.check.interval.ms` (5 min).
+        """
 
         def work(log: PartitionLog) -> bool:
             if self._delete_segments(log, partial(log.delete_old_segments, now_ms)):
@@ -504,23 +528,23 @@ class LogDirs(Directories):
             return False
 
     def _delete_after_sync(self, log: PartitionLog) -> Iterator[Reply[None] | None]:
-        # A file in use can delay the jobs for any time. The next retention check deletes the segments then.
+        # A file in use can delay the jobs indefinitely. In that case the next retention check deletes the segments.
         if self._is_served(log) and log.is_deletion_waiting and log.jobs.waiting is None:
             yield log.jobs.finished()
         while self._is_served(log) and self._delete_segments(log, log.delete_segments_below_start):
             yield None
 
     def set_producer_id_expiration(self, expiration_ms: int) -> None:
-        """`producer.id.expiration.ms`, also for the producers in snapshots."""
+        """Set `producer.id.expiration.ms`, which also applies to producers loaded from snapshots."""
         for directory in self.directories:
             directory.producer_id_expiration_ms = expiration_ms
 
     def remove_expired_producers(self, now_ms: int) -> None:
-        """Every `producer.id.expiration.check.interval.ms` (10 min)."""
+        """Expire idle producers in all logs. Called every `producer.id.expiration.check.interval.ms` (10 min)."""
         self._begin_round("producers", lambda log: log.remove_expired_producers(now_ms))
 
     def set_ages(self, ages: LogAges) -> Iterator[None]:
-        """Replace the ages that tests have added, in steps."""
+        """Set the artificial ages that tests add to logs. Yields after every few logs."""
         for directory in self.directories:
             directory.ages = ages
         for logs in in_parts([*self.logs.values(), *self.futures.values()], _LOGS_PER_STEP):
@@ -529,19 +553,23 @@ class LogDirs(Directories):
             yield
 
     def rounds_done(self) -> Reply[None]:
-        """Resolves when the periodic work that has begun is done."""
+        """Return a reply that resolves when the periodic work in progress is done."""
         done: Reply[None] = Reply()
         self._rounds.drained().then(lambda _: self._deletions.drained().then(done.resolve))
         return done
 
     def flush_due(self, now_ms: int) -> None:
-        """Every `log.flush.scheduler.interval.ms` (by default never), for `flush.ms`."""
+        """Flush the logs whose `flush.ms` has passed.
+
+        Called every `log.flush.scheduler.interval.ms`, if that is set.
+        """
         self._begin_round("flush", lambda log: log.flush_if_due(now_ms))
 
     def _begin_round(self, kind: str, work: Callable[[PartitionLog], bool | None]) -> None:
-        """Do `work` on every log, a few at a time as there may be thousands, unless the last such round still runs.
+        """Run `work` on every log, a few per step because there may be thousands.
 
-        `work` returns True if there is more to do for the same log.
+        Does nothing if the previous round of this `kind` is still running. `work` returns True to be called again for
+        the same log.
         """
         if kind not in self._running_rounds:
             self._running_rounds.add(kind)
@@ -561,7 +589,7 @@ class LogDirs(Directories):
         return log.log_dir.failure is None and self.logs.get((log.topic, log.partition)) is log
 
     def describe(self) -> list[LogDirDescription]:
-        """Every directory with its space and partitions (DescribeLogDirs)."""
+        """Return every directory with its disk space and partitions, for DescribeLogDirs."""
         return [self._describe(directory) for directory in self.directories if directory.holds_partitions]
 
     def _describe(self, directory: LogDir) -> LogDirDescription:
@@ -576,10 +604,10 @@ class LogDirs(Directories):
                 return LogDirDescription(directory.path, errors.NONE, total, usable, partitions)
         return LogDirDescription(directory.path, errors.KAFKA_STORAGE_ERROR, -1, -1, {})
 
-    # -- stopping --
+    # -- shutdown --
 
     def close_unused(self) -> None:
-        """End a start that has appended nothing. Leaves all files as they were, as `close` would write indexes."""
+        """Close after a failed startup that appended nothing. Unlike `close`, this writes no index files."""
         if self.metadata_log is not None:
             self.metadata_log.close_files()
             self.metadata_log = None
@@ -630,7 +658,7 @@ class LogDirs(Directories):
             closings.append(closing)
             if log.jobs.waiting is None and not log.truncation.cuts:
                 self.flusher.submit(log.close, closing.resolve, lane=log.directory)
-            else:  # the next start recovers it
+            else:  # the next startup recovers the log
                 log.close_files()
                 closing.resolve(FileInUse(errors.KAFKA_STORAGE_ERROR, f"a file of {log.directory} is in use"))
         self.flusher.close()

@@ -1,6 +1,6 @@
-"""`meta.properties`: the cluster, node and directory id of a log directory.
+"""Reads and writes `meta.properties`, which holds a log directory's cluster id, node id and directory id.
 
-Java properties, version 1. Every log directory has one, with its own directory id (KIP-858).
+The file is in Java properties format, version 1. Every log directory has its own directory id (KIP-858).
 """
 
 from __future__ import annotations
@@ -21,11 +21,14 @@ class InvalidMetaProperties(Exception):
 
 
 class MissingIdentity(InvalidMetaProperties):
-    """A file of version 0 without cluster or node id, with which Kafka does not start."""
+    """A version 0 file without a cluster id or node id. Kafka refuses to start with such a file."""
 
 
 class MetaProperties(NamedTuple):
-    """`cluster_id` is text chosen by the user; `directory_id` has 16 bytes, or is None (before KIP-858)."""
+    """The content of `meta.properties`.
+
+    `cluster_id` is any string. `directory_id` is 16 bytes, or None before KIP-858.
+    """
 
     cluster_id: str
     node_id: int
@@ -33,7 +36,7 @@ class MetaProperties(NamedTuple):
 
 
 def read(disk: Disk, path: str) -> MetaProperties | None:
-    """None if there is no file: the directory is not formatted. Raises InvalidMetaProperties."""
+    """Parse the file, or return None if it is missing (an unformatted directory). Raises InvalidMetaProperties."""
     try:
         text = disk.read(path).decode("latin-1")
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""What a start finds in the log directories. `DirectoryScan` only reads, so that the start can still be refused."""
+"""Scans the log directories at startup. The scan itself only reads, so startup can still be refused after it."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("klamm.log.dirs.survey")  # a released name, which users configure
 
 _NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
-"""Other directories that Kafka has in a log directory."""
+"""Subdirectories of a Kafka log directory that are not loaded as partitions."""
 REFILLING: Final = "klamm.refilling"
-"""A file in the new directory of a lost replica, until that is in sync. Kafka ignores it."""
+"""A marker file in the new directory of a lost replica, until the replica is in sync again. Kafka ignores it."""
 _FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
 
 AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
-"""Maps (topic, partition, topic id in the directory or None) to the id of the log directory that the metadata has for
-this replica; None if the metadata has no such replica on this node.
+"""Maps (topic, partition, stored topic id or None) to the id of the log directory that the metadata assigns to the
+replica. Returns None if the metadata has no such replica on this node.
 """
 
 
@@ -53,11 +53,11 @@ class DirectoryPlan(NamedTuple):
     high_watermarks: dict[TopicPartition, int]
     cleaned: dict[TopicPartition, int]
     unchecked: set[TopicPartition]
-    """Logs that the last shutdown did not close. They are read from their start."""
+    """Logs that the last shutdown did not close. They are recovered from their first offset."""
 
 
 class _Found(NamedTuple):
-    """A partition directory."""
+    """A partition directory that the scan has found."""
 
     plan: DirectoryPlan
     name: str
@@ -73,24 +73,24 @@ class _Found(NamedTuple):
 
 
 class DirectoryScan:
-    """The partition directories and checkpoints of a node. `prepare` then renames directories for the loading."""
+    """The partition directories and checkpoints found on a node. `prepare` then renames directories for loading."""
 
     def __init__(
         self, directories: Mapping[LogDir, bool], ids: Mapping[str, bytes], assigned_directory: AssignedDirectory | None
     ) -> None:
-        """`directories` says which were shut down cleanly, `ids` has their ids by path.
+        """Scan the directories. A directory that fails goes offline and gets no plan. Raises LogDirError.
 
-        A directory that fails goes offline and has no plan. Raises LogDirError.
+        `directories` maps each directory to whether it was shut down cleanly. `ids` maps paths to directory ids.
         """
         self.plans: list[DirectoryPlan] = []
         self.assigned_directory = assigned_directory
         self._ids = ids
         self._moved: list[_Found] = []
-        """Unfinished moves into the directory that the metadata has for the replica."""
+        """Future logs that are already in the directory that the metadata assigns to their replica."""
         self._strays: dict[TopicPartition, list[_Found]] = {}
-        """Strays with records, of replicas that the metadata has on this node."""
+        """Non-empty stray directories of replicas that the metadata assigns to this node."""
         self._emptied: list[_Found] = []
-        """Directories whose segments someone has removed."""
+        """Partition directories whose segments were removed from outside."""
         self._dropped: list[_Found] = []
         self._others: list[_Found] = []
         for directory, is_clean in directories.items():
@@ -155,14 +155,14 @@ class DirectoryScan:
                 _logger.warning("cannot read %s: %s", found.path, error)
 
     def _home_of(self, found: _Found) -> bytes | None:
-        """The log directory that the metadata has for a replica with this directory's topic id."""
+        """Return the id of the log directory that the metadata assigns to this partition and topic id, or None."""
         topic_id = topic_id_of(found.plan.directory.disk, found.path)
         if topic_id is None or self.assigned_directory is None:
             return None
         return self.assigned_directory(*found.key, topic_id)
 
     def _is_only_copy(self, strays: list[_Found]) -> bool:
-        """Whether a stray has the only records of its partition. An offline directory may have others."""
+        """Return whether a stray is the only copy of its partition's records. An offline directory may hold another."""
         first = strays[0]
         if len(strays) > 1 or self._has_offline or any(found.key == first.key for found in self._moved):
             return False
@@ -170,7 +170,7 @@ class DirectoryScan:
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
 
     def drop_placeholders(self, keys: Container[TopicPartition]) -> None:
-        """Let `prepare` delete those of these partitions that were to be fetched again, and got no record.
+        """Schedule the partitions in `keys` for deletion by `prepare` if they are refills that are still empty.
 
         Raises OSError.
         """
@@ -182,7 +182,7 @@ class DirectoryScan:
                     self._dropped.append(found)
 
     def had_records(self, key: TopicPartition) -> bool:
-        """Whether the checkpoints show that a partition without a directory had one, which may have had records."""
+        """Return whether the checkpoints suggest that a partition whose directory is missing had records."""
         for plan in self.plans:
             if plan.is_clean:
                 if plan.recovery_points.get(key, 0) > 0 or plan.high_watermarks.get(key, 0) > 0:
@@ -193,7 +193,7 @@ class DirectoryScan:
         return False
 
     def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
-        """Continue what renames have begun, and take strays back. Returns what to load. Raises LogDirError."""
+        """Finish interrupted deletions and moves, restore strays, and return what to load. Raises LogDirError."""
         returning = {found.path for found in self._returning}
         for found in self._others:
             if found.path not in returning:
@@ -215,7 +215,7 @@ class DirectoryScan:
         return [plan for plan in self.plans if plan.directory.failure is None]
 
     def _take_place(self, found: _Found, reason: str, delete_delay_ms: int) -> None:
-        """Replace the log of a replica by a directory with a suffix."""
+        """Make a future or stray directory the replica's log, and delete the log that it replaces."""
         topic, partition = found.key
         old = f"{topic}-{partition}", PartitionName(topic, partition)
         for other in self.plans:
@@ -235,25 +235,26 @@ class DirectoryScan:
 def _has_segment(disk: Disk, path: str) -> bool:
     if disk.exists(f"{path}/{_FIRST_SEGMENT}"):
         return True
-    return any(LOG_SUFFIX in name for name in disk.list_directory(path))  # also one that compaction is swapping in
+    return any(LOG_SUFFIX in name for name in disk.list_directory(path))  # includes `.log.swap` from compaction
 
 
 def has_records(disk: Disk, path: str) -> bool:
-    """Whether records were ever appended to the log in a partition directory. Raises OSError."""
+    """Return whether records were ever appended to the log in a partition directory. Raises OSError."""
     names = [name for name in disk.list_directory(path) if LOG_SUFFIX in name]
     if names != [_FIRST_SEGMENT]:
         return bool(names)
     file = disk.open(f"{path}/{_FIRST_SEGMENT}")
     try:
-        return any(file.pread(LOG_OVERHEAD, 0))  # a preallocated segment has zeros instead of the length of a batch
+        return any(file.pread(LOG_OVERHEAD, 0))  # a preallocated segment starts with zeros
     finally:
         file.close()
 
 
 def take_offline(directory: LogDir, error: OSError) -> None:
-    """Take a directory offline that could not be loaded completely. Raises LogDirError if no file descriptor was free.
+    """Take a directory offline that could not be loaded completely.
 
-    The directory would stay online then, and its other partitions would start empty, without their checkpoints.
+    Raises LogDirError if the cause was a lack of file descriptors. That error leaves a directory online, and its
+    remaining partitions would then start empty, without their checkpoints.
     """
     failure = directory.fail(error)
     if directory.failure is None:

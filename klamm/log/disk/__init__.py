@@ -1,4 +1,4 @@
-"""The files of the log go through one interface, `Disk`: the real disk, one in memory, or one that fails by seed.
+"""All log file I/O goes through the `Disk` interface, which has real, in-memory and fault-injecting implementations.
 
-Begin with `disk.py`. `log_dir.py` is one log directory on a disk, with what its logs share.
+Begin with `disk.py`. `log_dir.py` is one log directory, with the state that its logs share.
 """

@@ -1,7 +1,7 @@
-"""Kafka's checkpoint files of a log directory: one offset per partition.
+"""Reads and writes Kafka's checkpoint files, which store one offset per partition of a log directory.
 
-A text file: a line `0` (the version), a line with the number of entries, and a line `<topic> <partition> <offset>` for
-each. It is replaced atomically. An empty file has no entries: Kafka creates one at every start.
+The first line is the version (`0`), the second is the number of entries, and each entry is a line `<topic> <partition>
+<offset>`. The file is replaced atomically. An empty file means no entries: Kafka creates one at every startup.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ HIGH_WATERMARK: Final = "replication-offset-checkpoint"
 LOG_START_OFFSET: Final = "log-start-offset-checkpoint"
 CLEANER_OFFSET: Final = "cleaner-offset-checkpoint"
 METADATA_TOPIC: Final = "__cluster_metadata"
-"""Its one partition is in the checkpoints too."""
+"""The metadata topic, whose single partition also appears in the checkpoints."""
 
 
 _LINE_END: Final = re.compile(r"\r\n|\r|\n")
@@ -35,9 +35,9 @@ class MalformedCheckpoint(Exception):
 
 
 def checkpoint_lines(data: bytes, path: str) -> list[list[str]]:
-    """The entries of any checkpoint file, split into words; none if the line with their number is missing.
+    """Return the entries of a checkpoint file, each split into words. A file without a count line has no entries.
 
-    Raises MalformedCheckpoint where Kafka's reader fails.
+    Raises MalformedCheckpoint for input that Kafka's reader rejects.
     """
     try:
         lines = _LINE_END.split(data.decode())
@@ -66,7 +66,7 @@ def number(text: str, bits: int, path: str) -> int:
 
 
 def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """Offsets by (topic, partition); none if the file is missing. Raises MalformedCheckpoint."""
+    """Return the offsets by (topic, partition), which are empty if the file is missing. Raises MalformedCheckpoint."""
     try:
         data = disk.read(path)
     except FileNotFoundError:
@@ -80,6 +80,6 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
 
 
 def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
-    """Replace the file."""
+    """Replace the checkpoint file atomically."""
     lines = [f"{topic} {index} {offset}\n" for (topic, index), offset in sorted(offsets.items())]
     disk.write_atomic(path, f"0\n{len(lines)}\n{''.join(lines)}".encode())

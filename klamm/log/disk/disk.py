@@ -1,11 +1,11 @@
-"""The files of the log: the `Disk` protocol and the real disk.
+"""The `Disk` protocol, through which the log accesses all files, and its real implementation.
 
-Only this module opens, reads, writes, syncs, renames and locks files. All others get a `Disk`, so that tests can use
-one that loses unsynced writes, tears them or fills up, and `--memory` one without files (`memory_disk.py`). Every
-failure is an `OSError`.
+Only this module opens, reads, writes, syncs, renames and locks files. All other modules are given a `Disk`. Tests can
+therefore use a disk that loses or tears unsynced writes or fills up, and `--memory` uses one without files
+(`memory_disk.py`). Every failure is an `OSError`.
 
-A drive of Windows, also below Linux, neither renames nor removes what some program has open. That failure has the
-number EBUSY (`is_busy`), and is the only one that is retried here, for a second. Callers try again later.
+A Windows drive, even when mounted in Linux, cannot rename or remove a file that any program has open. That failure is
+reported as EBUSY (`is_busy`). It is the only one that is retried here, for about a second. Callers retry later.
 """
 
 from __future__ import annotations
@@ -26,11 +26,14 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 
 _native = SYSTEM.native_path
 _UNKNOWN_SIZE_BYTES = 65536
-"""What is read at once of files in /proc, whose size is 0."""
+"""The read size for files in /proc, which report a size of 0."""
 _PAUSES_S: Final = (0.001, 0.004, 0.015, 0.03, 0.05, *[0.1] * 9)
-"""Between the attempts to rename or remove a file in use. A virus scanner needs it for a few milliseconds."""
+"""The pauses between attempts to rename or remove a file in use.
+
+A virus scanner holds a file for a few milliseconds.
+"""
 _REFUSALS: Final = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY, errno.ETXTBSY})
-"""What Windows, WSL, Docker Desktop, SMB and VirtualBox return for a file in use."""
+"""The errors that Windows, WSL, Docker Desktop, SMB and VirtualBox return for a file in use."""
 
 
 class File(Protocol):
@@ -46,7 +49,7 @@ class File(Protocol):
         ...
 
     def pread(self, size: int, position: int) -> bytes:
-        """Up to `size` bytes from `position`; fewer only at the end of the file."""
+        """Read `size` bytes at `position`. The result is shorter only at the end of the file."""
         ...
 
     def truncate(self, size: int) -> None: ...
@@ -58,9 +61,9 @@ class File(Protocol):
     def fsync(self) -> None: ...
 
     def view(self) -> memoryview:
-        """A read-only view of the whole file, valid after `close` and after the file is removed.
+        """Return a read-only view of the whole file, which stays valid after the file is closed or removed.
 
-        The file must not be shortened later: touching a missing page of a mapping kills the process.
+        The file must not be truncated afterwards, because touching a missing page of a mapping kills the process.
         """
         ...
 
@@ -90,7 +93,7 @@ class Disk(Protocol):
         ...
 
     def exists(self, path: str) -> bool:
-        """Whether a file or directory has that name. Raises OSError if the disk cannot be read."""
+        """Return whether a file or directory exists. Raises OSError if the disk cannot be read."""
         ...
 
     def is_directory(self, path: str) -> bool: ...
@@ -98,17 +101,17 @@ class Disk(Protocol):
     def size(self, path: str) -> int: ...
 
     def modified_ms(self, path: str) -> int:
-        """When the file's content last changed, in ms since 1970; 0 if unknown."""
+        """Return the file's modification time in ms since the epoch, or 0 if it is unknown."""
         ...
 
     def set_modified_ms(self, path: str, time_ms: int) -> None: ...
 
     def list_directory(self, path: str) -> list[str]:
-        """The names in a directory, sorted."""
+        """Return the sorted names in a directory."""
         ...
 
     def make_directory(self, path: str) -> None:
-        """Create a directory and its parents; it may exist."""
+        """Create a directory and its parents, unless they exist."""
         ...
 
     def read(self, path: str) -> bytes: ...
@@ -129,17 +132,19 @@ class Disk(Protocol):
         ...
 
     def rename(self, source: str, target: str, *, wait: bool = True) -> None:
-        """Move a file or directory within the file system, replacing an existing file. Does not sync: see
-        `fsync_directory`. Without `wait`, a file in use fails at once.
+        """Move a file or directory within the file system, replacing an existing file.
+
+        This does not sync (see `fsync_directory`). With `wait=False`, a file in use fails immediately instead of being
+        retried.
         """
         ...
 
     def remove(self, path: str, *, wait: bool = True) -> None:
-        """Remove a file; it may be missing. `wait` as in `rename`."""
+        """Remove a file if it exists. `wait` works as in `rename`."""
         ...
 
     def remove_tree(self, path: str) -> None:
-        """Remove a directory and its content; it may be missing."""
+        """Remove a directory tree if it exists."""
         ...
 
     def fsync_directory(self, path: str) -> None: ...
@@ -149,17 +154,17 @@ class Disk(Protocol):
         ...
 
     def space(self, path: str) -> tuple[int, int]:
-        """(total, usable) bytes of the file system with `path`."""
+        """Return the (total, usable) bytes of the file system that contains `path`."""
         ...
 
 
 def is_busy(error: BaseException | None) -> bool:
-    """Whether an error means that a file is in use, by this program or another one. The disk is healthy."""
+    """Return whether an error only means that some program has the file open, so the disk is healthy."""
     return isinstance(error, OSError) and error.errno == errno.EBUSY
 
 
 def remove_unless_busy(disk: Disk, path: str) -> bool:
-    """Remove a file that does no harm if it stays for now. False if it is in use. Raises OSError."""
+    """Remove a file that is harmless if it stays for now. Return False if it is in use. Raises OSError."""
     try:
         disk.remove(path, wait=False)
     except OSError as error:
@@ -170,9 +175,7 @@ def remove_unless_busy(disk: Disk, path: str) -> bool:
 
 
 def write_all(fd: int, data: Buffer, position: int) -> None:
-    """Repeat pwrite until everything is written: the kernel may write only a part (signals, quotas, a nearly full
-    disk).
-    """
+    """Repeat pwrite until all data is written. Signals, quotas or a nearly full disk can cause short writes."""
     written = SYSTEM.write_at(fd, data, position)
     size = len(data)
     if written == size:
@@ -186,7 +189,7 @@ def write_all(fd: int, data: Buffer, position: int) -> None:
 
 
 class RealFile:
-    """A file descriptor."""
+    """A `File` backed by a file descriptor."""
 
     __slots__ = ("_fd", "path")
 
@@ -250,9 +253,9 @@ class _RealLock:
 
 
 class RealDisk:
-    """The operating system's files."""
+    """A `Disk` backed by the operating system's files."""
 
-    # Where only the process can own a lock, a second attempt of this process must fail before it opens the file.
+    # Where locks belong to the whole process, a second attempt from this process must fail before it opens the file.
     _locked: set[str] = set()
 
     is_memory = False
@@ -340,7 +343,7 @@ class RealDisk:
         except OSError:
             DESCRIPTORS.close(fd)
             raise
-        DESCRIPTORS.reserve()  # a node starts to work with files
+        DESCRIPTORS.reserve()  # a node is about to start using files
         self._locked.add(path)
         return _RealLock(path, fd, self._locked)
 
@@ -352,7 +355,10 @@ class RealDisk:
 
 
 def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) -> None:
-    """Rename or remove `path` with `call`, after which the present file at `removed` is gone."""
+    """Run `call`, which renames or removes `path`, and retry while the file is in use.
+
+    `removed` is the path whose current file the call removes or replaces.
+    """
     pauses = list(_PAUSES_S) if wait else []
     while True:
         try:
@@ -368,7 +374,7 @@ def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) ->
 
 
 def _unprotect(path: str) -> bool:
-    """Undo `protect`, as a drive of Windows does not remove a read-only file. Returns whether that changed anything."""
+    """Undo `protect`, because Windows cannot remove a read-only file. Return whether the mode has changed."""
     with suppress(OSError):
         if os.path.isfile(path) and not os.stat(path).st_mode & stat.S_IWUSR:
             os.chmod(path, 0o600)
@@ -388,7 +394,7 @@ def _remove_tree(path: str) -> None:
 
 
 class ReadOnlyDisk(RealDisk):
-    """The operating system's files, without any changes: nothing is created, written, renamed or locked."""
+    """A `RealDisk` that refuses all changes: it creates, writes, renames and locks nothing."""
 
     def open(self, path: str, *, create: bool = False) -> RealFile:
         """Open for reading only; `create` fails."""
@@ -424,7 +430,7 @@ class ReadOnlyDisk(RealDisk):
         raise _read_only(path)
 
     def is_locked(self, path: str) -> bool:
-        """Whether another process holds the lock on that file."""
+        """Return whether another process holds the lock on the file."""
         fd = DESCRIPTORS.open(path, os.O_RDONLY)
         try:
             return SYSTEM.is_locked(fd)

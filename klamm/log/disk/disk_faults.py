@@ -14,18 +14,21 @@ Operation: TypeAlias = Literal[
     "open", "create", "read", "write", "truncate", "fsync", "fsync_directory", "rename", "remove", "make_directory",
     "list",
 ]  # fmt: skip
-"""What a fault can be set on. `create` is an open that makes the file, `read` also a view, `list` also a size."""
+"""The operations that a fault can target.
+
+`create` is an open that creates the file, `read` includes views, and `list` includes size and existence checks.
+"""
 
 _CHANGES: Final = frozenset(("create", "write", "truncate", "rename", "remove", "make_directory"))
 
 
 class PowerCut(BaseException):
-    """The machine stops at this operation (`cut_power_after`). Not an Exception, so that no handler survives it."""
+    """Raised at the operation chosen by `cut_power_after`. It is not an Exception, so ordinary handlers miss it."""
 
 
 @dataclass
 class Fault:
-    """A fault set by `DiskFaults.fail`. `met` counts the operations that it made fail."""
+    """A fault injected with `DiskFaults.fail`. `met` counts the operations that it has failed."""
 
     operation: Operation
     error: int
@@ -49,11 +52,11 @@ class DiskFaults:
     """Decides which operations of a disk fail."""
 
     def __init__(self, sleep: Callable[[float], object] | None = None) -> None:
-        """`sleep(ms)` is how a slow fsync waits: with a test's clock, or a real sleep."""
+        """Start without faults. `sleep(ms)` implements slow fsyncs, with a test clock or a real sleep."""
         self.is_read_only = False
-        """Every change fails with EROFS."""
+        """If True, every change fails with EROFS."""
         self.capacity_bytes: int | None = None
-        """The size of all files together at which writes end short, with ENOSPC."""
+        """The total file size at which writes are cut short with ENOSPC."""
         self.fsync_delay_ms = 0.0
         """How long each fsync waits."""
         self.counts: Counter[Operation] = Counter()
@@ -72,10 +75,11 @@ class DiskFaults:
         times: int | None = 1,
         after_bytes: int = 0,
     ) -> Fault:
-        """Let operations on paths that match `path` (a shell pattern) fail with `error`.
+        """Make `operation` fail with the errno `error` on paths that match the glob pattern `path`.
 
-        The first `skip` succeed, then `times` fail (None: all). A failed write has written `after_bytes`. A failed
-        fsync has written part of the file. The rest is never written, even if the fsync is repeated.
+        The first `skip` matching operations succeed, and the next `times` fail (all of them if None). A failed write
+        still writes `after_bytes`. A failed fsync persists only part of the file, and the rest is never persisted, even
+        if the fsync is repeated.
         """
         fault = Fault(operation, error, path, skip, times, after_bytes)
         self._faults.append(fault)
@@ -86,16 +90,16 @@ class DiskFaults:
         return self.fail("read", 0, path=path, skip=skip, times=times)
 
     def cut_power_after(self, operations: int) -> None:
-        """Raise PowerCut after so many more operations, until `FaultyDisk.power_cut`."""
+        """Allow this many more operations, then raise PowerCut from each one until `FaultyDisk.power_cut` is called."""
         self._until_cut = operations
 
     def heal(self) -> None:
-        """Remove all faults: space, writes and reads are back. Lost data stays lost."""
+        """Remove all faults and the capacity limit. Lost data stays lost."""
         self._faults.clear()
         self.capacity_bytes, self.is_read_only, self.fsync_delay_ms, self._until_cut = None, False, 0.0, -1
 
     def enter(self, operation: Operation, path: str) -> None:
-        """Count an operation. Raises the error of its fault, and PowerCut."""
+        """Count an operation, and raise the injected error or PowerCut if one applies."""
         if self._until_cut >= 0:
             self._until_cut -= 1
             if self._until_cut < 0:
@@ -111,11 +115,11 @@ class DiskFaults:
             raise os_error(fault.error, path)
 
     def fault(self, operation: Operation, path: str) -> Fault | None:
-        """The fault that strikes this operation."""
+        """Return the fault that applies to this operation, if any, and count the hit."""
         return next((fault for fault in self._faults if fault.strikes(operation, path)), None)
 
     def wait(self) -> None:
-        """The delay of an fsync."""
+        """Sleep for `fsync_delay_ms`."""
         if self._sleep is not None and self.fsync_delay_ms > 0:
             self._sleep(self.fsync_delay_ms)
 

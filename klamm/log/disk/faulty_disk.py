@@ -1,8 +1,7 @@
-"""A file system in memory that fails like real ones, for tests: it loses power, fills up, returns errors, flips bits.
+"""An in-memory file system for tests that can lose power, fill up, return errors and flip bits.
 
 Its behaviour depends only on the seed and the order of the calls. A power cut loses, keeps or tears unsynced writes
-(`unsynced.py`). Everything else behaves like `disk.RealDisk` for a user who is not root. Safe to use from several
-threads.
+(`unsynced.py`). Everything else behaves like `disk.RealDisk` for a non-root user. The disk is thread-safe.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ _SPACE: Final = 1 << 40
 
 
 class FaultyDisk(DiskFaults):
-    """A `Disk` with faults. Without any, it keeps everything until the power is cut.
+    """A `Disk` with fault injection. If no faults are injected, it keeps all data until the power is cut.
 
-    `sector_bytes` is the unit that the device writes as a whole (512 or 4096). With `is_ordered`, names and sizes reach
-    the disk in the order of the calls, and syncing a file syncs its name, as with the journals of XFS and ext4;
-    otherwise only what POSIX guarantees.
+    `sector_bytes` is the unit that the device writes atomically (512 or 4096). With `is_ordered`, names and sizes reach
+    the disk in call order, and syncing a file also syncs its name, as with the journals of XFS and ext4. Without it,
+    only the POSIX guarantees hold.
     """
 
     is_memory = False
@@ -44,9 +43,11 @@ class FaultyDisk(DiskFaults):
         super().__init__(sleep)
         self.sector_bytes = sector_bytes
         self.keeps_open_names = False
-        """Nothing open or mapped is renamed, replaced or removed, nor a directory with it: a drive of Windows."""
+        """If True, act like a Windows drive: refuse to rename, replace or remove an open or mapped file, or its
+        directory.
+        """
         self.refusals = 0
-        """How often that has happened."""
+        """The number of operations that `keeps_open_names` has refused."""
         self.ignores_case = False
         self.has_mappings = True
         self.syncs_directories = True
@@ -61,7 +62,10 @@ class FaultyDisk(DiskFaults):
     # -- data loss --
 
     def flip_bit(self, path: str, bit: int | None = None) -> int:
-        """Flip a bit of a stored file, by default a random one, also on the disk; returns its number."""
+        """Flip one bit of a file, in the cache and on the disk, and return the bit's index.
+
+        The default is a random bit.
+        """
         with self._mutex:
             node = self._file(path)
             bit = self._entropy.randrange(len(node.data) * 8) if bit is None else bit
@@ -72,7 +76,7 @@ class FaultyDisk(DiskFaults):
             return bit
 
     def power_cut(self) -> None:
-        """The machine stops and restarts: unsynced writes are lost, kept or torn, and open files are closed."""
+        """Simulate a power cut and reboot: unsynced writes are lost, kept or torn, and open files are closed."""
         with self._mutex:
             self.process_kill()
             self._until_cut = -1
@@ -81,7 +85,7 @@ class FaultyDisk(DiskFaults):
                 node.settle(node.after_cut(self._entropy, self.sector_bytes, is_ordered=self._names.is_ordered))
 
     def process_kill(self) -> None:
-        """The process ends, but not the machine: locks are released and files closed, and all writes are kept."""
+        """Simulate a killed process: locks are released and files are closed, but all writes are kept."""
         with self._mutex:
             self._life += 1
             self._locked.clear()
@@ -89,14 +93,14 @@ class FaultyDisk(DiskFaults):
             self._mappings.clear()
 
     def is_synced(self, path: str) -> bool:
-        """Whether the bytes of a file are on the disk; its name may not be."""
+        """Return whether a file's content is synced. Its name may still be unsynced."""
         with self._mutex:
             node = self._file(path)
             return not node.changes and not node.is_diverged
 
     @property
     def used_bytes(self) -> int:
-        """The bytes of all files with a name."""
+        """The total size of all files that are linked in a directory."""
         return sum(len(node.data) for node in self._names.files())
 
     # -- paths --
@@ -145,7 +149,7 @@ class FaultyDisk(DiskFaults):
         raise os_error(errno.ENOENT if node is None else errno.ENOTDIR, path)
 
     def _place(self, path: str) -> tuple[DirectoryNode, str]:
-        """The directory of a path, which must exist, and its name there."""
+        """Return a path's parent directory, which must exist, and the path's name as stored there."""
         parent, _, name = path.rstrip("/").rpartition("/")
         directory = self._directory(parent)
         return directory, self._stored_name(directory, name)
@@ -166,7 +170,7 @@ class FaultyDisk(DiskFaults):
             return self.open_read_only(path)
 
     def open_read_only(self, path: str) -> File:
-        """Open an existing file, also one that is protected."""
+        """Open an existing file, even a protected one."""
         with self._mutex:
             self.enter("open", path)
             return FaultyFile(self, path, self._file(path))
@@ -290,7 +294,7 @@ class FaultyDisk(DiskFaults):
 
 
 class FaultyFile:
-    """An open file of a `FaultyDisk`, until the process ends or the power is cut."""
+    """An open file of a `FaultyDisk`. It is valid until the next `process_kill` or `power_cut`."""
 
     __slots__ = ("_disk", "_life", "node", "path")
 
@@ -377,7 +381,7 @@ class FaultyFile:
             if fault is not None:
                 self.node.fail_sync(disk._entropy, disk.sector_bytes)
                 raise os_error(fault.error, self.path)
-            # Writes of other threads while the sync ran are not part of it.
+            # The sync does not cover writes that other threads made while it ran.
             self.node.sync(seen)
             disk._names.sync_file(self.node)
 
@@ -402,7 +406,7 @@ class FaultyFile:
 
 
 class _Mapping(bytearray):
-    """It counts as an open file until its last view is released."""
+    """A simulated memory mapping, which counts as an open file until its last view is released."""
 
     node: FileNode
 

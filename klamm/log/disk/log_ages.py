@@ -1,6 +1,6 @@
-"""The time that tests have added to the age of records, with the control `advance`.
+"""The artificial age that tests have added to records with the `advance` control.
 
-Producers choose the timestamps of their records, so only the offset shows whether a record preceded an advance.
+Producers choose their records' timestamps, so only the offset shows whether a record was written before an advance.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from klamm.tuples import NamedTuple
 
 
 class Mark(NamedTuple):
-    """The records below `end_offset` that have at most that leader epoch are older by `span_ms`."""
+    """Makes the records below `end_offset`, with an epoch up to `leader_epoch`, older by `span_ms`."""
 
     leader_epoch: int
     end_offset: int
@@ -20,7 +20,7 @@ class Mark(NamedTuple):
 
 
 class LogAges(NamedTuple):
-    """`advances` apply to the times that brokers set. `marks` are by topic id and partition."""
+    """All artificial ages. `advances` applies to broker-assigned times, and `marks` is by (topic id, partition)."""
 
     advances: Advances = Advances()
     marks: Mapping[tuple[bytes | None, int], tuple[Mark, ...]] = {}

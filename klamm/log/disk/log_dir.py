@@ -1,8 +1,8 @@
-"""One log directory: its lock, its health, its checkpoints, and the slow work on its disk.
+"""One log directory: its lock, health, checkpoints and background I/O.
 
-As in Kafka, a directory whose disk fails stays offline until the next start: after a failed write or fsync the content
-of the disk is unknown. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR. A file in use or a lack of
-file descriptors is no such failure: that work is done later.
+As in Kafka, a directory whose disk fails stays offline until the next startup, because the disk's content is unknown
+after a failed write or fsync. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR. A file in use or a lack
+of file descriptors is not a disk failure, and such work is retried later.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class LogDirError(Exception):
 
 
 class TryLater(KafkaError):
-    """The directory stays online, and a retry may succeed."""
+    """A transient storage error: the directory stays online, and a retry may succeed."""
 
 
 class TooManyOpenFiles(TryLater):
@@ -60,9 +60,9 @@ class FileInUse(TryLater):
 
 
 class LogDir:
-    """One directory of `log.dirs`, and what its logs share.
+    """One directory of `log.dirs`, and the state that its logs share.
 
-    `writer` runs large writes, `flusher` syncs; both may be inline.
+    `writer` runs large writes and `flusher` runs syncs. Either may be a thread or run inline.
     """
 
     def __init__(
@@ -71,14 +71,14 @@ class LogDir:
         self.path = path
         self.disk = disk
         self.clock = self.retry_clock = clock
-        """Kafka's time, and the real time for retries."""
+        """`clock` is Kafka's time, which tests can advance. `retry_clock` is the real time."""
         self.entropy = entropy
         self.writer = writer
         self.flusher = flusher
         self.holds_partitions = True
         """False for a directory with only the metadata log."""
         self.ignores_case = False
-        """Whether names that differ only in case are one file, as by default on macOS and Windows."""
+        """Whether the file system is case-insensitive, as by default on macOS and Windows."""
         self.checkpoints = DirCheckpoints(self)
         self.failure: OSError | None = None
         """The error that took the directory offline; None while it is online."""
@@ -89,15 +89,15 @@ class LogDir:
         self.ages = LogAges()
         self._lock: Lock | None = None
         self._made: list[str] = []
-        """The directory and those of its parents that `open` has created."""
+        """The paths that `open` has created: the directory itself and any missing parents."""
         self._timers: dict[object, Timer] = {}
         self._is_released = False
         self._refusals: Counter[str] = Counter()
-        """By the path of a file in use."""
+        """How often each file could not be renamed or removed because it was in use, by path."""
 
     @property
     def forget_producers_before_ms(self) -> int:
-        """Producers without a record since then have expired."""
+        """The timestamp before which a producer's last record makes the producer expire."""
         return self.clock.time_ms() - self.producer_id_expiration_ms
 
     # -- opening and closing --
@@ -105,7 +105,7 @@ class LogDir:
     def open(self) -> None:
         """Create the directory if it is missing, and lock it.
 
-        If it cannot be used, it is offline (`failure`); if another process uses it, raises LogDirError.
+        An unusable directory goes offline (see `failure`). Raises LogDirError if another process has locked it.
         """
         self._is_released = False
         try:
@@ -121,7 +121,7 @@ class LogDir:
             self.failure = error
 
     def _make(self) -> None:
-        """Create the directory and its parents, and sync the names of new ones, as it will hold synced files."""
+        """Create the directory and its parents, and sync the new names, because synced files will depend on them."""
         missing = self._made = []
         path = self.path.rstrip("/")
         while path.strip("/") and not path.endswith(":") and not self.disk.exists(path):  # up to a root or a drive
@@ -132,7 +132,10 @@ class LogDir:
             self.disk.fsync_directory(posixpath.dirname(made) or ".")
 
     def release(self) -> None:
-        """Release the lock. The next start finds and removes files whose delayed delete has not run."""
+        """Release the lock and cancel all timers.
+
+        The next startup removes the files whose delayed deletion was pending.
+        """
         self._is_released = True
         for timer in self._timers.values():
             timer.cancel()
@@ -144,23 +147,23 @@ class LogDir:
             lock.release()
 
     def _remove_if_unused(self) -> None:
-        """A refused start leaves no empty directory in the place of a missing one."""
+        """Remove the directories that `open` created if they are still empty, so a refused startup leaves nothing."""
         for path in self._made:
             if self.disk.list_directory(path) != ([LOCK] if path == self._made[0] else []):
                 return
             self.disk.remove_tree(path)
 
     def other_case_of(self, name: str) -> str | None:
-        """Another name in the directory that the file system takes for `name`. Raises OSError."""
+        """Return an existing name that differs from `name` only in case and collides with it. Raises OSError."""
         if not self.ignores_case or not self.disk.exists(f"{self.path}/{name}"):
             return None
         others = (other for other in self.disk.list_directory(self.path) if other != name)
         return next((other for other in others if other.lower() == name.lower()), None)
 
     def take_clean_shutdown(self) -> int | None:
-        """The broker epoch of the last clean shutdown (-1 if it was not stored), or None after an unclean one.
+        """Read and remove the clean shutdown marker.
 
-        Removes the file.
+        Return its broker epoch (-1 if it has none), or None after an unclean shutdown.
         """
         path = f"{self.path}/{CLEAN_SHUTDOWN}"
         try:
@@ -175,14 +178,14 @@ class LogDir:
             return UNKNOWN_BROKER_EPOCH
 
     def write_clean_shutdown(self, broker_epoch: int) -> None:
-        """Store that everything in the directory was closed and synced."""
+        """Write the marker that says that everything in the directory was closed and synced."""
         note = json.dumps({"version": 0, "brokerEpoch": broker_epoch}, separators=(",", ":"))
         self.disk.write_atomic(f"{self.path}/{CLEAN_SHUTDOWN}", note.encode())
 
     # -- checkpoints --
 
     def read_checkpoint(self, name: str) -> dict[TopicPartition, int]:
-        """Offsets by partition; none if the file cannot be read, as in Kafka."""
+        """Return a checkpoint's offsets by partition. As in Kafka, an unreadable file counts as empty."""
         path = f"{self.path}/{name}"
         try:
             return checkpoint.read_offsets(self.disk, path)
@@ -191,10 +194,10 @@ class LogDir:
             return {}
 
     def recovery_point_lowered(self, *, is_start_lower: bool = False) -> None:
-        """A log was truncated below its recovery point: lower the checkpoint before anything is appended there.
+        """Lower the checkpoint after a log was truncated below its recovery point, before anything is appended.
 
-        `is_start_lower`: also below its start offset. Recovery would delete all records of a log that starts after its
-        end.
+        Pass `is_start_lower` if the log was also truncated below its start offset. Recovery would delete all records of
+        a log whose start offset is beyond its end.
         """
         if self.on_recovery_point_lowered is not None:
             self.on_recovery_point_lowered(self, is_start_lower)
@@ -202,9 +205,9 @@ class LogDir:
     # -- health --
 
     def fail(self, error: OSError) -> KafkaError:
-        """Take the directory offline because of `error`; returns the error for the failed request.
+        """Take the directory offline because of `error`, and return the error for the failed request.
 
-        If a file is in use or no file descriptor was free, the disk is healthy: the result is a TryLater.
+        If a file is in use or no file descriptor was free, the directory stays online and the result is a TryLater.
         """
         if is_busy(error):
             self._note_refusal(error.filename)
@@ -220,7 +223,7 @@ class LogDir:
         return self.storage_error()
 
     def _note_refusal(self, path: str) -> None:
-        """Warn once for a file, and not at the first attempt: mostly klamm's own threads have it, for a moment."""
+        """Warn once per file, at the second refusal. The first is usually caused briefly by klamm's own threads."""
         if len(self._refusals) >= _REFUSED_FILES_MAX and path not in self._refusals:
             self._refusals.clear()
         self._refusals[path] += 1
@@ -228,9 +231,9 @@ class LogDir:
             _logger.warning("cannot rename or remove %s while a program has it open; klamm keeps trying", path)
 
     def fail_unless_deleted(self, error: OSError, directory: str) -> KafkaError | None:
-        """Like `fail`, but returns None if the error only means that the partition's directory was deleted.
+        """Call `fail`, or return None if the error only means that the partition's directory was deleted.
 
-        The disk itself must confirm that the name is missing: a failed disk finds no file at all.
+        The disk must confirm that the directory is missing, because a failed disk also reports files as not found.
         """
         if isinstance(error, FileNotFoundError):
             try:
@@ -249,10 +252,10 @@ class LogDir:
     def storage_error(self) -> KafkaError:
         return KafkaError(errors.KAFKA_STORAGE_ERROR, f"log directory {self.path} is offline")
 
-    # -- work for later --
+    # -- delayed work --
 
     def try_later(self, work: Callable[[], None]) -> None:
-        """Call `work` after a short pause, unless the directory is released before."""
+        """Call `work` after RETRY_MS, unless the directory has been released by then."""
         self._call_later(self.retry_clock, RETRY_MS, work)
 
     def delete_later(self, paths: list[str], delay_ms: int) -> None:
@@ -298,15 +301,15 @@ class LogDir:
 class DirCheckpoints:
     """The checkpoint files of one log directory, with the offsets of all its logs.
 
-    Writes run on the flusher, one after the other, so that an old state never replaces a newer one. Requests made while
-    one runs share the next.
+    Writes run on the flusher one at a time, so an old state never replaces a newer one. All requests made during a
+    write are combined into the next write.
     """
 
     def __init__(self, directory: LogDir) -> None:
         self.offsets_of_logs: Callable[[str], Mapping[TopicPartition, int | None]] = lambda _: {}
-        """Returns the offset of each log in the directory for a checkpoint, None for a log that needs no entry."""
+        """Given a checkpoint's name, returns each log's offset for it, or None for a log that needs no entry."""
         self.is_complete = False
-        """Whether all logs are loaded. Until then the offsets of the others are taken from the files."""
+        """Whether all logs are loaded. Until then, a write keeps the file's entries for the logs that are not."""
         self.cleaned: Callable[[], Mapping[TopicPartition, int]] | None = None
         """Returns the cleaner's offsets for CLEANER_OFFSET. Without a cleaner that file is not written."""
         self._directory = directory
@@ -317,9 +320,10 @@ class DirCheckpoints:
         """The error of the last write on the flusher."""
 
     def write(self, names: Iterable[str] = _OF_LOGS) -> Reply[None]:
-        """Write these files on the flusher, with the offsets at the time when the write starts.
+        """Write the named checkpoints on the flusher, with the offsets from the moment the write starts.
 
-        Done when they are synced. An OSError takes the directory offline and becomes KAFKA_STORAGE_ERROR.
+        The reply resolves when the files are synced. An OSError takes the directory offline and becomes
+        KAFKA_STORAGE_ERROR.
         """
         reply: Reply[None] = Reply()
         self._requested.update(names)
@@ -351,7 +355,7 @@ class DirCheckpoints:
         directory.flusher.submit(work, done, lane=self)
 
     def write_now(self, names: Iterable[str] = _OF_LOGS) -> None:
-        """Write these files on this thread. Raises OSError."""
+        """Write the named checkpoints synchronously. Raises OSError."""
         while self._is_writing:
             self._directory.flusher.drain_lane(self)  # the flusher may be writing an older state
             if self._error is not None:
@@ -363,7 +367,7 @@ class DirCheckpoints:
         return name != checkpoint.CLEANER_OFFSET or self.cleaned is not None
 
     def _offsets(self, name: str) -> dict[TopicPartition, int]:
-        """The content of one file, without the metadata log's high watermark, which belongs to the quorum."""
+        """Return the entries of one checkpoint. The metadata log's high watermark is left to the Raft quorum."""
         if name == checkpoint.CLEANER_OFFSET:
             return {} if self.cleaned is None else dict(self.cleaned())
         logs = self.offsets_of_logs(name)
@@ -382,5 +386,5 @@ def _finish(waiting: list[Reply[None]], error: Exception | None) -> None:
 
 
 def _describe(error: OSError) -> str:
-    """The text of an error, with its file."""
+    """Format an OSError with its file name."""
     return f"{error.strerror or error}{f' ({error.filename})' if error.filename else ''}"

@@ -1,6 +1,6 @@
-"""A file system in memory, for `--memory` and for tests.
+"""An in-memory file system, for `--memory` and for tests.
 
-Behaves like `disk.RealDisk`, but has no files: everything ends with the process, and syncs do nothing.
+It behaves like `disk.RealDisk`, except that syncs do nothing and all data is lost when the process exits.
 """
 
 from __future__ import annotations
@@ -105,23 +105,23 @@ class _MemoryLock:
 
 
 MEMORY_DIRECTORY = "/klamm"
-"""The log directory of a node with this disk, where paths are absolute."""
+"""The log directory of a node that uses a `MemoryDisk`."""
 
 
 class MemoryDisk:
-    """Files and directories in two dictionaries, by path."""
+    """A `Disk` that keeps its files and directories in two dicts, by path."""
 
     is_memory = True
 
     def __init__(self, clock: Clock | None = None) -> None:
-        """`clock` is for the times of files, by default the machine's."""
+        """Create an empty disk. `clock` provides the modification times, and defaults to the system time."""
         self._time_ms = (clock or StoppedClock()).time_ms
         self._files: dict[str, _Node] = {}
         self._directories: dict[str, set[str]] = {"/": set()}
         self._locked: set[str] = set()
 
     def copy(self) -> MemoryDisk:
-        """A disk with the same files and directories, without locks."""
+        """Return a new disk with copies of all files and directories, and no locks."""
         other = MemoryDisk()
         other._time_ms = self._time_ms
         other._files = {path: node.copy() for path, node in self._files.items()}
@@ -175,7 +175,7 @@ class MemoryDisk:
     def make_directory(self, path: str) -> None:
         if path not in self._directories:
             parent = dirname(path)
-            if parent and parent != path:  # otherwise it is a drive of Windows, or the root of its network
+            if parent and parent != path:  # otherwise the path is a Windows drive or a UNC root
                 self.make_directory(parent)
                 self._directories[parent].add(path)
             self._directories[path] = set()

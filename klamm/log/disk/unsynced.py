@@ -1,7 +1,7 @@
-"""The state of files and names before and after a power cut.
+"""Models which file contents and names survive a power cut, for `FaultyDisk`.
 
-A file keeps its content at the last sync and all later changes. A directory keeps its synced names, and the whole file
-system has one list of name changes. Only `after_cut` and `settle` use randomness, which they get as an argument.
+A file stores its content at the last sync and all later changes. A directory stores its synced names, and the file
+system has one list of unsynced name changes. All randomness comes from the `entropy` arguments.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class FileNode:
         self.synced = b""
         """The content on the disk after the last sync."""
         self.changes: list[Change] = []
-        """The changes since then, oldest first."""
+        """The changes since the last sync, oldest first."""
         self.is_diverged = False
         """Whether reads return changes that no sync will ever write, because a sync has failed."""
         self.is_protected = False
@@ -59,16 +59,16 @@ class FileNode:
             del self.changes[:count]
 
     def fail_sync(self, entropy: Entropy, sector_bytes: int) -> None:
-        """A sync failed: some changes are on the disk, and the system treats the others as written, too.
+        """Simulate a failed fsync: only some changes reach the disk, but all are marked as written.
 
-        Reads still return them. Repeating the sync succeeds without writing them. This is how Linux behaves.
+        As on Linux, reads still return the lost changes, and a repeated fsync succeeds without writing them.
         """
         self.synced = self.after_cut(entropy, sector_bytes, is_ordered=False)
         self.changes.clear()
         self.is_diverged = True
 
     def settle(self, image: bytes) -> None:
-        """The machine restarts with the content of the disk."""
+        """Make `image` both the cached and the synced content, as after a reboot."""
         self.data = bytearray(image)
         self.synced = image
         self.changes.clear()
@@ -76,7 +76,7 @@ class FileNode:
         self.frozen = None
 
     def after_cut(self, entropy: Entropy, sector_bytes: int, *, is_ordered: bool) -> bytes:
-        """A content that the disk may have after a power cut."""
+        """Return a random content that the file could have after a power cut."""
         luck = entropy.random()
         if not self.changes or luck < 0.25:
             return self.synced
@@ -85,9 +85,9 @@ class FileNode:
         return self._torn(entropy, sector_bytes, is_ordered)
 
     def _torn(self, entropy: Entropy, sector_bytes: int, is_ordered: bool) -> bytes:
-        """Each sector has the content of a random time, and the size is that of another.
+        """Return a torn content, in which each sector and the file size are from independent random points in time.
 
-        With `is_ordered`, writes after a truncation are on the disk only if the truncation is (XFS, ext4).
+        With `is_ordered`, writes after a truncation reach the disk only if the truncation does (XFS, ext4).
         """
         changes = self.changes
         size_known = entropy.randrange(len(changes) + 1)  # changes from this one on did not change the size
@@ -119,7 +119,7 @@ class FileNode:
             if index < size_known:
                 size = max(size, position + len(data))
             elif index == size_known and position + len(data) > size:
-                # Half of a growing write: the size ends at a sector.
+                # An extending write is partly persisted: the file ends at a sector boundary.
                 whole = (position + entropy.randrange(len(data) + 1)) // sector_bytes * sector_bytes
                 size = max(size, whole)
         del image[size:]
@@ -127,7 +127,7 @@ class FileNode:
 
 
 def _pieces(position: int, data: bytes, sector_bytes: int) -> Iterable[tuple[int, bytes]]:
-    """Split a write at the borders of sectors."""
+    """Split a write at sector boundaries."""
     start, end = position, position + len(data)
     while start < end:
         stop = min(end, (start // sector_bytes + 1) * sector_bytes)
@@ -136,7 +136,7 @@ def _pieces(position: int, data: bytes, sector_bytes: int) -> Iterable[tuple[int
 
 
 def replayed(image: bytes, changes: Iterable[Change]) -> bytes:
-    """`image` with all changes applied."""
+    """Return `image` with all changes applied."""
     result = bytearray(image)
     for position, data in changes:
         if data is None:
@@ -167,15 +167,15 @@ Entry: TypeAlias = tuple[DirectoryNode, str, Node | None]
 """A name in a directory, and its new node (None: removed)."""
 
 Step: TypeAlias = tuple[Entry, ...]
-"""Changes of names that happen together: of a create, a remove or a rename."""
+"""The name changes that one create, remove or rename makes atomically."""
 
 
 class Names:
-    """The directory tree of a file system, and the unsynced changes of names.
+    """The directory tree of a file system, and its unsynced name changes.
 
-    With `is_ordered`, the file system has a journal of names (XFS, ext4): a change is on the disk only if all earlier
-    ones are, and syncing a file syncs its name. Otherwise only POSIX holds: only syncing a directory saves its names,
-    and changes of different names may reach the disk in any order.
+    With `is_ordered`, names are journaled (XFS, ext4): a change is on the disk only if all earlier ones are, and
+    syncing a file syncs its name. Without it, only the POSIX guarantees hold: a name is saved only by syncing its
+    directory, and changes to different names may reach the disk in any order.
     """
 
     def __init__(self, *, is_ordered: bool) -> None:
@@ -191,7 +191,7 @@ class Names:
         self._sync(lambda step: any(entry[0] is directory for entry in step))
 
     def sync_file(self, node: FileNode) -> None:
-        """Sync the names that syncing a file syncs."""
+        """Sync the name changes that an fsync of this file implies, which is none without a journal."""
         if self.is_ordered and self.pending:
             self._sync(lambda step: any(entry[2] is node for entry in step))
 
@@ -213,14 +213,14 @@ class Names:
             _apply_to_disk(step)
 
     def settle(self, entropy: Entropy) -> None:
-        """The power was cut: some of the changes are on the disk, and the names are those of the disk from now on."""
+        """Simulate a power cut: persist a random part of the pending name changes, and drop the rest."""
         pending, self.pending = self.pending, []
         for step in _first_ones(pending, entropy) if self.is_ordered else _any_ones(pending, entropy):
             _apply_to_disk(step)
         _settle(self.root)
 
     def files(self) -> list[FileNode]:
-        """All files with a name, each once."""
+        """Return every file that is linked in the tree, once."""
         found: dict[int, FileNode] = {}
         waiting: list[Node] = [self.root]
         while waiting:
@@ -263,7 +263,7 @@ def _first_ones(pending: list[Step], entropy: Entropy) -> list[Step]:
 
 
 def _any_ones(pending: list[Step], entropy: Entropy) -> list[Step]:
-    """Of each group of changes with common names, a random number of the first ones."""
+    """Choose random changes to persist. Once a change is lost, so are all later changes to the same names."""
     likely = (0.0, 0.5, 0.9, 1.0)[entropy.randrange(4)]
     lost: set[tuple[int, str]] = set()
     chosen = []

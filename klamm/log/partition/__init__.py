@@ -1,4 +1,4 @@
-"""The log of one partition is a list of segments, with its leader epochs and producers.
+"""A partition's log: a list of segments, with the leader epochs and the producer state.
 
-Begin with `partition_log.py`; `recovery.py` opens a log.
+Begin with `partition_log.py`. `recovery.py` opens a log.
 """

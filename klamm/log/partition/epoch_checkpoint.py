@@ -1,8 +1,8 @@
-"""The leader epochs of one log and their start offsets (`leader-epoch-checkpoint`).
+"""A log's leader epochs and their start offsets, like Kafka's LeaderEpochFileCache (`leader-epoch-checkpoint`).
 
-Both epochs and start offsets are strictly increasing. The file is written at flushes, rolls, truncations and at the
-close (`unwritten`). After a crash it may be outdated, even by a truncation: its entries from the recovery point on
-count only if the batches confirm them (`doubt_from`, `confirm`).
+Both epochs and start offsets are strictly increasing. The file is written on flush, roll, truncation and close
+(`unwritten`). After a crash it may be outdated, and may even predate a truncation. Entries from the recovery point on
+are therefore trusted only if the batches confirm them (`doubt_from`, `confirm`).
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class LeaderEpochs:
         return f"0\n{len(lines)}\n{''.join(lines)}".encode()
 
     def entries(self) -> list[tuple[int, int]]:
-        """(epoch, start offset), oldest first."""
+        """Return all (epoch, start offset) pairs, oldest first."""
         return list(zip(self._epochs, self._starts, strict=True))
 
     @property
@@ -64,7 +64,7 @@ class LeaderEpochs:
         return (self._epochs[0], self._starts[0]) if self._epochs else None
 
     def assign(self, epoch: int, start_offset: int) -> None:
-        """Epoch `epoch` begins at `start_offset`. Conflicting entries are removed, as in Kafka."""
+        """Record that `epoch` begins at `start_offset`. Conflicting entries are removed, as in Kafka."""
         if epoch < 0:
             return
         if self._epochs and epoch == self._epochs[-1] and start_offset >= self._starts[-1]:
@@ -77,16 +77,16 @@ class LeaderEpochs:
         self.dirty = True
 
     def doubt_from(self, offset: int) -> None:
-        """Set the epochs aside that begin at `offset` or later, until batches confirm them."""
+        """Set aside the epochs that begin at `offset` or later, until `confirm` finds their batches."""
         self._doubted = [entry for entry in self.entries() if entry[1] >= offset]
         self.truncate_from_end(offset)
 
     def confirm(self, epoch: int, offset: int, end_offset: int) -> None:
-        """The first batch of a newer `epoch` is at `offset`, and the batch before it ends at `end_offset`.
+        """Record that recovery found the first batch of `epoch` at `offset`, after a batch that ends at `end_offset`.
 
-        Compaction may have removed the first batches of this epoch, and all batches of others before it. Then only the
-        entries that were set aside have their start offsets. They are used only if they contain this epoch; otherwise
-        they are older than it.
+        Compaction may have removed the first batches of this epoch, and whole epochs before it. Their start offsets are
+        then known only from the entries that `doubt_from` set aside. Those entries are used if they include this epoch,
+        and are discarded as outdated otherwise.
         """
         between = [entry for entry in self._doubted if entry[0] <= epoch and end_offset <= entry[1] <= offset]
         if between and between[-1][0] == epoch:
@@ -97,9 +97,9 @@ class LeaderEpochs:
             self.assign(epoch, offset)
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """(the largest known epoch up to `epoch`, its end offset), as in KIP-279.
+        """Return (the largest known epoch up to `epoch`, its end offset), as in KIP-279.
 
-        (-1, -1) for an epoch after the latest; an epoch before the earliest ends where the earliest begins.
+        An epoch after the latest gives (-1, -1). An epoch before the earliest ends where the earliest begins.
         """
         if epoch == UNDEFINED_EPOCH or not self._epochs or epoch > self._epochs[-1]:
             return UNDEFINED_EPOCH, UNDEFINED_OFFSET
@@ -109,7 +109,7 @@ class LeaderEpochs:
         return (self._epochs[after - 1] if after else epoch), self._starts[after]
 
     def epoch_for(self, offset: int) -> int:
-        """The epoch of the record at `offset`; -1 if it is not known."""
+        """Return the epoch of the record at `offset`, or -1 if it is unknown."""
         after = bisect_right(self._starts, offset)
         return self._epochs[after - 1] if after else UNDEFINED_EPOCH
 
@@ -121,7 +121,7 @@ class LeaderEpochs:
             self.dirty = True
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """Remove the epochs that end at `start_offset` or below. The next one begins there from now on."""
+        """Remove the epochs that end at or below `start_offset`, and move the next epoch's start up to that offset."""
         after = bisect_right(self._starts, start_offset)
         if after > 1 or (after and self._starts[0] != start_offset):
             del self._epochs[: after - 1], self._starts[: after - 1]
@@ -139,11 +139,11 @@ class LeaderEpochs:
         self.dirty = True
 
     def mark_unwritten(self) -> None:
-        """The file must be written again."""
+        """Mark the file as needing another write."""
         self.dirty = True
 
     def unwritten(self) -> bytes | None:
-        """The content of the file if it must be written, and marks it as written; else None."""
+        """Return the file's content if it needs a write, or else None. Clears the dirty flag."""
         if not self.dirty:
             return None
         self.dirty = False

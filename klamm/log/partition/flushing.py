@@ -1,7 +1,7 @@
-"""Syncing a log: which part of it is on the disk, and the flushes that advance this.
+"""Tracks how much of a log is synced to disk, and builds the flush jobs that advance it.
 
-Syncs and writes of indexes and epochs run on the flusher. The recovery point advances only after them, so that recovery
-never trusts a file that was not synced.
+Syncs and the writes of indexes and epochs run on the flusher. The recovery point advances only after they finish, so
+recovery never trusts an unsynced file.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Flushing:
-    """The flushes of one log. Those requested while one runs share the next (group commit)."""
+    """The flush state of one log. All flushes requested while one runs share the next one (group commit)."""
 
     __slots__ = (
         "_directory",
@@ -38,12 +38,12 @@ class Flushing:
     def __init__(
         self, disk: Disk, directory: str, root: str, synced_offset: int, now_ms: int, *, has_new_files: bool
     ) -> None:
-        """`root` is the log directory, which has the name of `directory`."""
+        """Start tracking a log. `directory` is the partition's directory, and `root` is its log directory."""
         self._disk, self._directory, self._root = disk, directory, root
         self.synced_offset = synced_offset
-        """All records below are synced."""
+        """All records below this offset are synced."""
         self.required_offset = 0
-        """Records below do not count as replicated or committed before they are synced (`flush.messages`)."""
+        """Records below this offset count as replicated or committed only once they are synced (`flush.messages`)."""
         self.last_flush_ms = now_ms
         self.is_running = False
         self.has_new_files = has_new_files
@@ -57,16 +57,19 @@ class Flushing:
 
     @property
     def is_required(self) -> bool:
-        """Whether appended records must be synced before they count."""
+        """Whether some records cannot be committed until they are synced."""
         return self.required_offset > self.synced_offset
 
     @property
     def recovery_point(self) -> int:
-        """All records below are synced, with the indexes of sealed segments: recovery does not read them."""
+        """The offset below which all records and sealed segments' indexes are synced, so recovery can skip them."""
         return min(self.synced_offset, self._sealing[0]) if self._sealing else self.synced_offset
 
     def request(self, end_offset: int, required_offset: int) -> Reply[None]:
-        """Resolved when all records below `end_offset` are synced. Those below `required_offset` count only then."""
+        """Register a flush, and return a reply that resolves when all records below `end_offset` are synced.
+
+        Records below `required_offset` cannot be committed before they are synced.
+        """
         if required_offset > self.required_offset:
             self.required_offset = required_offset
         reply: Reply[None] = Reply()
@@ -74,7 +77,7 @@ class Flushing:
         return reply
 
     def job(self, all_segments: Segments, target: int, epochs: bytes | None) -> Callable[[], None]:
-        """The work that syncs all records below `target`, for any thread. It also writes `epochs`, if there are any."""
+        """Return a job for the flusher that syncs all records below `target`, and writes `epochs` if given."""
         disk, directory, root = self._disk, self._directory, self._root
         segments = [s for s in all_segments.from_offset(self.synced_offset) if s.base_offset <= target]
         paths = [segment.path for segment in segments]
@@ -100,12 +103,12 @@ class Flushing:
         return work
 
     def resolve_waiters(self, failure: Exception | None, target: int = -1) -> None:
-        """Fail all requested flushes, or without a `failure` end those up to `target`."""
+        """Resolve the flush requests up to `target`, or fail all of them if there is a `failure`."""
         waiters = self.waiters
         while waiters and (failure is not None or waiters[0][0] <= target):
             waiters.pop(0)[1].resolve(failure)
 
-    # -- changes of the log --
+    # -- log changes --
 
     def segment_sealed(self, base_offset: int) -> None:
         """Keep the recovery point at or below a sealed segment until `sealed_segment_synced`.
@@ -115,7 +118,7 @@ class Flushing:
         self._sealing.append(base_offset)
 
     def sealed_segment_synced(self) -> None:
-        """The indexes of the oldest sealed segment are written and synced."""
+        """Record that the indexes of the oldest sealed segment are written and synced."""
         self._sealing.pop(0)
 
     def segment_created(self, base_offset: int) -> None:
@@ -127,7 +130,7 @@ class Flushing:
         self.unsynced_names = [offset for offset in self.unsynced_names if offset > base_offset]
 
     def truncated(self, end_offset: int) -> None:
-        """The log ends at `end_offset` now."""
+        """Lower all offsets after the log was truncated to `end_offset`."""
         self.synced_offset = min(self.synced_offset, end_offset)
         self.required_offset = min(self.required_offset, end_offset)
         self.waiters = [(min(offset, end_offset), reply) for offset, reply in self.waiters]
@@ -136,9 +139,9 @@ class Flushing:
 
 
 def sync_file(disk: Disk, path: str) -> None:
-    """Sync a file through a descriptor of its own, as the log may close its one at any time.
+    """Sync a file through a new descriptor, because the log may close its own at any time.
 
-    A segment that was deleted in the meantime needs no sync.
+    A segment that has been deleted needs no sync.
     """
     try:
         file = disk.open(path)

@@ -1,4 +1,4 @@
-"""The slow work of one log: syncs and writes of small files, on the flusher of its log directory."""
+"""Runs a log's background I/O (syncs and small file writes) on the flusher of its log directory."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 
 class LogJobs:
-    """The jobs of one log run one after the other, in the order in which they were submitted.
+    """The job queue of one log. Jobs run one at a time, in submission order.
 
-    A job that has met a file in use is repeated after a pause, and later jobs wait behind it.
+    A job that fails because a file is in use is retried after a pause, and later jobs wait behind it.
     """
 
     __slots__ = ("_directory", "_is_abandoned", "_log_dir", "retries", "running", "waiting")
@@ -28,9 +28,9 @@ class LogJobs:
         self.running = 0
         """The number of jobs that have not finished."""
         self.retries = 0
-        """How often a job was submitted again."""
+        """The total number of retries."""
         self.waiting: list[tuple[Callable[[], object], Callable[[Exception | None], None]]] | None = None
-        """The jobs that wait for the end of such a pause; None if there is none."""
+        """The jobs queued during a retry pause, or None if there is no pause."""
         self._is_abandoned = False
 
     def submit(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
@@ -50,7 +50,7 @@ class LogJobs:
             self.waiting.append((work, done))
 
     def retry(self, work: Callable[[], object], done: Callable[[Exception | None], None], error: Exception) -> None:
-        """`submit` a job that failed although the disk is healthy."""
+        """Resubmit a job after a transient error. If a file was in use, pause the queue first."""
         self.retries += 1
         if is_busy(error) and self.waiting is None:
             self.waiting = []
@@ -58,13 +58,13 @@ class LogJobs:
         self.submit(work, done)
 
     def resume(self) -> None:
-        """End the pause now."""
+        """End the retry pause now."""
         waiting, self.waiting = self.waiting, None
         for work, done in waiting or ():
             self._queue(work, done)
 
     def abandon(self) -> None:
-        """The log is not used any more: each of its jobs gets one last attempt."""
+        """Stop retrying, because the log is no longer used. Each queued job gets one last attempt."""
         self._is_abandoned = True
         self.resume()
 
@@ -82,11 +82,11 @@ class LogJobs:
         self.submit(work, _Retried(self, work, succeeded, is_needed).done)
 
     def may_retry(self, error: OSError) -> bool:
-        """Whether a job should be repeated. An error of the disk takes the log directory offline."""
+        """Return whether a job should be retried after `error`. A disk failure takes the log directory offline."""
         return self.is_retriable(self._log_dir.fail_unless_deleted(error, self._directory))
 
     def is_retriable(self, failure: Exception | None) -> bool:
-        """Whether a job should be repeated, given what `LogDir.fail_unless_deleted` has returned for its error."""
+        """Return whether a job should be retried, given the result of `LogDir.fail_unless_deleted` for its error."""
         return isinstance(failure, TryLater) and self._log_dir.failure is None and not self._is_abandoned
 
     def drain(self) -> None:
@@ -100,14 +100,14 @@ class LogJobs:
         self._log_dir.flusher.drain_lane(self)
 
     def finished(self) -> Reply[None]:
-        """Done when the jobs submitted so far have finished."""
+        """Return a reply that resolves when the jobs submitted so far have finished."""
         reply: Reply[None] = Reply()
         self._queue(_nothing, reply.resolve)
         return reply
 
 
 class _Retried:
-    """A job of `submit_until_done`. An object, as a closure that submits itself again is a reference cycle."""
+    """A job of `submit_until_done`. This is a class because a closure that resubmits itself is a reference cycle."""
 
     __slots__ = ("_is_needed", "_jobs", "_succeeded", "_work")
 

@@ -1,4 +1,4 @@
-"""Reading a log: finds the batches for an offset, and the aborted transactions among them."""
+"""The read path of a log: finds the batches for an offset, and the aborted transactions among them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class LogReader:
         copied: bool,
         is_cut: bool,
     ) -> FetchData:
-        """See `PartitionLog.read`. Raises OSError, and KafkaError: CORRUPT_MESSAGE."""
+        """Implement `PartitionLog.read`. Raises OSError or KafkaError (CORRUPT_MESSAGE)."""
         start = self.position_of(offset)
         if start is None:
             return EMPTY
@@ -80,9 +80,9 @@ class LogReader:
         return FetchData(data, self._aborted(log_end_offset, segment, offset, end))
 
     def position_of(self, offset: int) -> tuple[LogSegment, int] | None:
-        """Segment and position of the first batch with `offset` or a later one; None at the end of the log.
+        """Return the segment and position of the first batch that ends at or after `offset`, or None at the log end.
 
-        Raises KafkaError: CORRUPT_MESSAGE.
+        Raises KafkaError (CORRUPT_MESSAGE).
         """
         known = self._positions.get(offset)
         if known is not None and known[1] < known[0].size:
@@ -91,8 +91,8 @@ class LogReader:
         while segment is not None:
             batch = segment.find(offset, segment.written_size, is_read=True)
             following = self._segments.after(segment)
-            # A batch in the range of the next segment is in a file with a wrong name. A reader that got it would skip
-            # the batches before it.
+            # A batch in the next segment's offset range means that a file is misnamed. A reader that got this batch
+            # would skip the batches before it.
             if batch is not None and (following is None or batch[2] < following.base_offset):
                 self._remember(offset, segment, batch[0])
                 return segment, batch[0]
@@ -106,11 +106,11 @@ class LogReader:
         positions[offset] = (segment, position)
 
     def forget_positions(self) -> None:
-        """Positions have changed: the log was truncated, or its segments were replaced or removed."""
+        """Clear the position cache, after a truncation or after segments were replaced or removed."""
         self._positions.clear()
 
     def _aborted(self, log_end_offset: int, segment: LogSegment, offset: int, end: int) -> list[AbortedTxn]:
-        """Aborted transactions from `offset` to the position `end`, and as in Kafka some shortly after."""
+        """Return the aborted transactions from `offset` to the position `end`. As in Kafka, a few more may follow."""
         upper_bound = segment.upper_bound(end)
         if upper_bound is None:
             following = self._segments.after(segment)

@@ -1,12 +1,12 @@
 """The log of one partition: appends, reads, offsets, rolls, retention, truncation and flushes, in this order.
 
-Belongs to the event loop. Only slow work leaves it: the `LogDir` has a thread for large writes, and one or more for
-syncs. Records that are not written yet have offsets (`next_offset`), but cannot be read: `log_end_offset` is the end of
-what is in the file.
+A log is used only on the event loop, and hands slow I/O to the threads of its `LogDir`: one for large writes, and one
+or more for syncs. Records that are waiting to be written already have offsets (`next_offset`) but cannot be read.
+`log_end_offset` is the end of the data in the file.
 
-Only this class assigns its fields. Its parts (`reader`, `jobs`, `flushing`, `truncation`) do not know it. Without a
-reference cycle a deleted log is freed at once, with its mapped files; the broker runs full garbage collections very
-rarely.
+Only `PartitionLog` assigns its own fields, and its helpers (`reader`, `jobs`, `flushing`, `truncation`) hold no
+reference to it. Without a reference cycle, a deleted log and its mapped files are freed immediately. That matters
+because the broker very rarely runs a full garbage collection.
 """
 
 from __future__ import annotations
@@ -51,12 +51,12 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 LARGE_WRITE_BYTES: Final = 262144
-"""The writer thread writes batches from this size on, and the log keeps their buffers until then.
+"""Batches of this size or more go to the writer thread, and the log keeps their buffers until they are written.
 
 Handing a smaller batch to the thread takes longer than writing it.
 """
 SEGMENTS_AT_ONCE: Final = 32
-"""Renaming the files of so many segments takes a few milliseconds."""
+"""The most segments that are deleted in one call. Renaming their files takes a few milliseconds."""
 _INT32_MAX: Final = (1 << 31) - 1
 _PACK_OFFSET: Final = struct.Struct(">q").pack_into
 _PACK_EPOCH: Final = struct.Struct(">i").pack_into
@@ -127,7 +127,11 @@ class PartitionLog:
         has_new_files: bool,
         gap_offset: int | None = None,
     ) -> None:
-        """`snapshot_offset` is the newest one with a snapshot file; `has_new_files`: file names may not be synced."""
+        """Wrap the loaded state of a log.
+
+        `snapshot_offset` is the offset of the newest producer snapshot. `has_new_files` is True if the directory may
+        have unsynced file names.
+        """
         self.log_dir = log_dir
         self.directory = directory
         """The path of the partition's directory."""
@@ -142,7 +146,7 @@ class PartitionLog:
         self.log_end_offset = self.next_offset = log_end_offset
         self.high_watermark = self.last_stable_offset = log_start_offset
         self.gap_offset = gap_offset
-        """Where recovery has found records missing between two unsynced segments. See `take_gap`."""
+        """The first offset that recovery found missing between two unsynced segments. See `take_gap`."""
         self.active_segment = segments.last
         self.active_segment.configure(config)
         self.pending_writes: list[tuple[int, LogSegment, int, Reply[None]]] = []
@@ -153,7 +157,7 @@ class PartitionLog:
             log_dir.disk, directory, log_dir.path, recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files
         )
         self._snapshot_offset = snapshot_offset
-        """The newest offset that has a snapshot of the producers; -1 if that is not known."""
+        """The offset of the newest producer snapshot, or -1 if it is unknown."""
         self.truncation = Truncation(log_dir, directory, self.jobs)
 
     def configure(self, config: LogConfig) -> None:
@@ -161,7 +165,10 @@ class PartitionLog:
         self.config = config
 
     def assign_topic_id(self, topic_id: bytes) -> None:
-        """Store the topic id, in its file with the next job. Raises InconsistentTopicId if there is another."""
+        """Set the topic id, and write its file in the background.
+
+        Raises InconsistentTopicId if the log has another id.
+        """
         if self.topic_id == topic_id:
             return
         if self.topic_id is not None:
@@ -186,16 +193,16 @@ class PartitionLog:
         origin: int = validation.CLIENT,
         at_once: bool = False,
     ) -> Appended:
-        """Append the one batch in `batches`, with the next offsets and the leader epoch, which are set in place.
+        """Append the single batch in `batches`, setting its offsets and leader epoch in place.
 
-        `batches` is writable. One of LARGE_WRITE_BYTES or more must not change until `written` is done; a smaller one
-        is free on return. `origin` is one of `validation.CLIENT`, `COORDINATOR`, `RAFT_LEADER`.
-        With `at_once`, raises TakesLong for a batch whose check would block the event loop: then call
-        `validation.prepare` on a thread, and `append_prepared` with its result.
+        `batches` must be writable. A batch of LARGE_WRITE_BYTES or more must not change until `written` resolves. A
+        smaller buffer can be reused on return. `origin` is `validation.CLIENT`, `COORDINATOR` or `RAFT_LEADER`. With
+        `at_once`, a batch whose validation would block the event loop raises TakesLong. The caller then runs
+        `validation.prepare` on a thread, and passes the result to `append_prepared`.
 
-        Raises KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE,
-        RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH,
-        INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED, KAFKA_STORAGE_ERROR.
+        Raises KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE,
+        UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE,
+        TRANSACTION_COORDINATOR_FENCED, KAFKA_STORAGE_ERROR.
         """
         config = self.config
         size = len(batches)
@@ -272,7 +279,7 @@ class PartitionLog:
         return _new(Appended, (first_offset, last_offset, append_time, self.log_start_offset, written, False))
 
     def _check_own(self, batches: memoryview, attributes: int, producer_id: int, epoch: int) -> None:
-        """Raises KafkaError if a coordinator must not append this batch or marker for a producer."""
+        """Check the epochs of a batch or marker that a coordinator appends for a producer. Raises KafkaError."""
         if not attributes & records.CONTROL:
             self.producers.check_epoch(producer_id, epoch, attributes & records.TRANSACTIONAL != 0)
         elif (marker := read_marker(batches)) is not None:
@@ -281,16 +288,16 @@ class PartitionLog:
     def _duplicate(self, batch: BatchMetadata) -> Appended:
         written = self.last_write
         if batch.last_offset - self.flushing.synced_offset >= self.config.flush_messages - 1:
-            # The batch that it repeats waits for its sync, or was found by a restart.
+            # The original batch is still waiting for its sync, or was found unsynced after a restart.
             written = self.flush(required_offset=batch.last_offset + 1)
         # Kafka returns a duplicate's highest timestamp as its log append time, whatever the topic's timestamp type is.
         return Appended(batch.first_offset, batch.last_offset, batch.timestamp, self.log_start_offset, written, True)
 
     def begin_epoch(self, leader_epoch: int) -> None:
-        """This replica becomes the leader: the epoch begins at the log end, before the first append (KIP-101).
+        """Start a leader epoch at the log end when this replica becomes the leader, before any append (KIP-101).
 
-        Batches from the last leader that wait for a truncation would follow that end. They are dropped: no response
-        has said that this replica has them.
+        Batches from the previous leader that are waiting for a truncation would land after that point, so they are
+        dropped. That is safe, because this replica has never acknowledged them.
         """
         self.truncation.refuse_appends(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the leader has changed"))
         self.epochs.assign(leader_epoch, self.next_offset)
@@ -298,12 +305,11 @@ class PartitionLog:
     # -- appending as a follower --
 
     def append_as_follower(self, batches: Buffer, leader_epoch: int | None = None) -> Appended | None:
-        """Append batches from a leader with their offsets and epochs; an incomplete last one is ignored.
+        """Append batches from the leader, keeping their offsets and epochs. An incomplete last batch is ignored.
 
-        `batches` must not change until `written` is done. `leader_epoch` is that of the fetch that returned them;
-        batches of later epochs are ignored. Returns None if nothing is left to append. Raises KafkaError:
-        CORRUPT_MESSAGE for a damaged batch, or one below the end of this log; KAFKA_STORAGE_ERROR. Nothing is appended
-        then.
+        `batches` must not change until `written` resolves. `leader_epoch` is the epoch of the fetch request, and
+        batches from later epochs are ignored. Returns None if there is nothing to append. Raises KafkaError without
+        appending anything: CORRUPT_MESSAGE for a damaged batch or one below the log end, or KAFKA_STORAGE_ERROR.
         """
         valid = validation.replicated_batches(batches, self.next_offset, leader_epoch, f"{self.topic}-{self.partition}")
         if not valid:
@@ -327,14 +333,14 @@ class PartitionLog:
         return last_offset, written
 
     def _count_and_write(self, data: memoryview, valid: list[records.Batch]) -> tuple[int, Reply[None] | None]:
-        """Batches for the same segment are first counted, then written together. If counting fails, it is undone.
+        """Add the batches to the in-memory state, and write them with one write per segment.
 
-        Returns (last offset, reply of a pending write).
+        Return (last offset, reply of the pending write or None). If updating the state fails, the update is undone.
         """
         now_ms = self.log_dir.clock.time_ms()
         written = None
         segment = self.active_segment
-        begin = at = 0  # batches in between are counted in the segment, but not written yet
+        begin = at = 0  # the batches in between are added to the segment, but not written yet
         position, first_offset, end_offset = segment.size, valid[0].base_offset, self.next_offset
         _ = segment.file  # fails before anything changes if no file descriptor is free
         try:
@@ -363,7 +369,7 @@ class PartitionLog:
             self._take_back(first_offset, segment, position)
             if not begin:
                 raise
-            # The written batches stay in the log. The others are fetched again, and then fail alone.
+            # The written batches stay in the log. The rest is fetched again, and raises the error then.
             _logger.warning(
                 "%s-%d: appended batches only up to offset %d: %r", self.topic, self.partition, self.next_offset, error
             )
@@ -383,7 +389,7 @@ class PartitionLog:
         last_offset: int,
         max_timestamp: int,
     ) -> None:
-        """A batch of a producer, or the marker of its transaction, gets these offsets. Raises KafkaError."""
+        """Update the producer state for a batch or transaction marker at these offsets. Raises KafkaError."""
         producers = self.producers
         if not attributes & records.CONTROL:
             last_sequence = (sequence + last_offset - first_offset) & 0x7FFFFFFF if sequence >= 0 else -1
@@ -406,9 +412,10 @@ class PartitionLog:
     def _write(
         self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int
     ) -> Reply[None] | None:
-        """Write whole batches at their position, now or on the writer thread. Raises OSError.
+        """Write whole batches at their position, inline or on the writer thread. Raises OSError.
 
-        The file must be open: the batches are already counted, so only a failed disk may prevent the write.
+        The file must already be open: the in-memory state includes the batches, so only a disk failure may stop the
+        write.
         """
         file = segment.file
         if size < LARGE_WRITE_BYTES:
@@ -425,7 +432,7 @@ class PartitionLog:
         return reply
 
     def _written(self, error: Exception | None) -> None:
-        """The oldest pending write has finished. On the event loop, in the order of the writes."""
+        """Complete the oldest pending write. Called on the event loop, in write order."""
         log_dir, pending = self.log_dir, self.pending_writes
         end_offset, segment, end, reply = pending.pop(0)
         if error is not None or log_dir.failure is not None:
@@ -447,7 +454,7 @@ class PartitionLog:
 
     @property
     def last_write(self) -> Reply[None] | None:
-        """The end of the latest append that is not written yet."""
+        """The reply of the latest append that is not written yet, or None."""
         if self.truncation.waiting:
             return self.truncation.waiting[-1][1]
         return self.pending_writes[-1][3] if self.pending_writes else None
@@ -459,12 +466,12 @@ class PartitionLog:
         """
         log_dir = self.log_dir
         try:
-            # The end of a pending write may start the next append: wait only if the segment has counted this one.
+            # Completing a pending write may start the next append, so wait only if the segment includes this one.
             if segment.size != position or not self.has_pending_writes:
                 self._end_writes()
                 segment.forget(offset, position)
             self.epochs.truncate_from_end(offset)
-            # Last, and only if necessary, what needs other files: the append may have failed for want of a descriptor.
+            # Steps that need other files come last: the append may have failed for lack of a file descriptor.
             if not self.producers.go_back(offset, log_dir.forget_producers_before_ms):
                 self._end_writes()
                 self._rebuild_producers()
@@ -480,7 +487,7 @@ class PartitionLog:
             self.log_dir.writer.drain()
 
     def _rebuild_producers(self) -> None:
-        """Read the producers' state at the end of a log that was truncated; snapshots above the end are removed."""
+        """Rebuild the producer state at the end of a truncated log, and remove the snapshots beyond that end."""
         disk, directory = self.log_dir.disk, self.directory
         forget_before_ms = self.log_dir.forget_producers_before_ms
         snapshots = Snapshots(disk, directory, disk.list_directory(directory), forget_before_ms)
@@ -488,7 +495,7 @@ class PartitionLog:
         snapshots.keep_between(start, end)
         producers = self.producers
         if not producers.producers and not producers.has_transactions:
-            producers.clear()  # there are no producers, so their batches were not truncated either
+            producers.clear()  # without producers, the truncation cannot have affected any
             producers.map_end_offset = end
         elif not producers.go_back(end, forget_before_ms):
             load_producers(producers, list(self.segments), snapshots, start, end)
@@ -506,11 +513,13 @@ class PartitionLog:
         copied: bool = False,
         is_cut: bool = False,
     ) -> FetchData:
-        """Whole batches from the one with `offset`, below `max_offset` (default: the high watermark).
+        """Read whole batches, from the one that contains `offset` up to `max_offset` (default: the high watermark).
 
-        Returns at most `max_bytes`, but with `min_one` at least one batch of any size. `aborted` adds the aborted
-        transactions among them. Only the kernel may touch the data, unless `copied` requests a copy for this process.
-        `is_cut` fills `max_bytes` with the start of the next batch, as Kafka does.
+        Returns at most `max_bytes`, but with `min_one` at least one batch of any size. `aborted` also lists the aborted
+        transactions among the batches. The data may be a view of a mapped file, which must only be passed to the
+        kernel. Set `copied` to read it in this process. `is_cut` fills up `max_bytes` with a partial batch, as Kafka
+        does.
+
         Raises KafkaError: OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR.
         """
         if offset < self.log_start_offset or offset > self.log_end_offset:
@@ -541,7 +550,7 @@ class PartitionLog:
     # -- offsets --
 
     def update_high_watermark(self, offset: int) -> bool:
-        """Commit everything below `offset`, at most up to the log end; True if the high watermark has advanced."""
+        """Raise the high watermark to `offset`, but not beyond the log end. Return whether it has advanced."""
         offset = min(offset, self.log_end_offset)
         if offset <= self.high_watermark:
             return False
@@ -550,9 +559,9 @@ class PartitionLog:
         return True
 
     def advance_high_watermark(self) -> bool:
-        """With one replica, what is written is committed; as in Kafka after its sync if `flush.messages` requires one.
+        """Raise the high watermark to `committable_end`, for a single replica. Return whether it has advanced.
 
-        True if the high watermark has advanced.
+        As in Kafka, records are committed once written, or once synced if `flush.messages` requires a sync.
         """
         flushing = self.flushing
         is_unsynced = flushing.required_offset > flushing.synced_offset
@@ -565,18 +574,18 @@ class PartitionLog:
 
     @property
     def committable_end(self) -> int:
-        """The end of this replica's log for the high watermark: what is written, and synced where that is required."""
+        """This replica's limit for the high watermark: the end of what is written, and synced if that is required."""
         flushing = self.flushing
         if flushing.required_offset > flushing.synced_offset:
             return max(self.high_watermark, min(self.log_end_offset, flushing.synced_offset))
         return self.log_end_offset
 
     def update_last_stable_offset(self) -> None:
-        """The high watermark, the log start offset or the transactions have changed."""
+        """Recompute the last stable offset after the high watermark, log start offset or transactions have changed."""
         self.last_stable_offset = self.producers.last_stable_offset(self.high_watermark, self.log_start_offset)
 
     def increment_log_start_offset(self, offset: int) -> None:
-        """Start the log at `offset`, if it starts earlier."""
+        """Raise the log start offset to `offset`. A lower offset is ignored."""
         if offset > self.log_start_offset:
             self.log_start_offset = offset
             self.high_watermark = max(self.high_watermark, offset)
@@ -585,28 +594,28 @@ class PartitionLog:
             self.update_last_stable_offset()
 
     def end_offset_for_epoch(self, epoch: int) -> tuple[int, int]:
-        """(the largest known epoch up to `epoch`, its end offset); (-1, -1) if there is none (KIP-101, KIP-279)."""
+        """Return (the largest known epoch up to `epoch`, its end offset), or (-1, -1) (KIP-101, KIP-279)."""
         return self.epochs.end_offset_for(epoch, self.log_end_offset)
 
     @property
     def synced_offset(self) -> int:
-        """All records below are synced."""
+        """The offset below which all records are synced."""
         return self.flushing.synced_offset
 
     @property
     def recovery_point(self) -> int:
-        """Recovery does not read the records below."""
+        """The offset from which recovery would read the log after a crash."""
         return self.flushing.recovery_point
 
     @property
     def size_bytes(self) -> int:
-        """The bytes of all segments."""
+        """The total size of all segments."""
         return sum(segment.size for segment in self.segments)
 
     # -- segments --
 
     def _must_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
-        """Whether a batch needs a new segment: it does not fit the active one, or `segment.ms` has passed."""
+        """Return whether a batch needs a new segment, because it does not fit or `segment.ms` has passed."""
         segment, config = self.active_segment, self.config
         position = segment.size
         return last_offset - segment.base_offset > _INT32_MAX or (
@@ -619,10 +628,10 @@ class PartitionLog:
         )
 
     def roll(self, first_offset: int = 0) -> LogSegment:
-        """Seal the active segment and begin a new one at the next offset. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        """Seal the active segment and start a new one at the next offset. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
-        `first_offset` is that of the next batch if it is higher. Segments store offsets as int32 relative to their
-        first one, and compaction may leave a larger gap before a batch.
+        `first_offset` is the next batch's base offset, and is used instead if it is higher. Segments store offsets as
+        int32 relative to their base offset, and compaction may leave a larger gap than that before a batch.
         """
         if self.truncation.cuts:
             self.truncation.settle()
@@ -631,7 +640,7 @@ class PartitionLog:
         is_trimmed = sealed.is_preallocated
         base_offset = max(first_offset, self.next_offset)
         try:
-            # `seal` needs them, and must not lack a file descriptor once there is a new segment.
+            # Open these first, so that `seal` cannot run out of file descriptors once the new segment exists.
             _ = sealed.file, sealed.time_index
             segment = LogSegment.create(
                 log_dir.disk, self.directory, base_offset, log_dir.clock.time_ms(), config.preallocated_bytes
@@ -666,10 +675,10 @@ class PartitionLog:
         return work
 
     def take_snapshot(self, offset: int) -> None:
-        """Write the producers' state at `offset`, that of the next batch, on the flusher.
+        """Write a producer snapshot at `offset`, the next batch's offset, on the flusher.
 
-        Each segment begins with such a snapshot, from which recovery continues. Writing it syncs the directory, and so
-        the name of the segment.
+        Each segment starts with a snapshot, from which recovery continues. Writing it also syncs the directory, and
+        with it the segment's name.
         """
         disk, entries = self.log_dir.disk, list(self.producers.producers.values())
         path = self._snapshot_path(offset)
@@ -677,7 +686,7 @@ class PartitionLog:
         self.jobs.submit_until_done(
             lambda: disk.write_atomic(path, producer_snapshot.encode(entries)),
             partial(self.flushing.name_synced, offset),
-            # A truncation below removes the snapshot, and other records follow there.
+            # A truncation below `offset` removes the snapshot, which would not match the new records.
             is_needed=lambda: offset <= self.next_offset,
         )
 
@@ -692,16 +701,16 @@ class PartitionLog:
     # -- retention --
 
     def added_ms(self, offset: int) -> int:
-        """By how much the record at `offset` is older than its timestamp shows: see `LogAges`."""
+        """Return the artificial age that tests have added to the record at `offset` (see `LogAges`)."""
         added_ms = 0
         for leader_epoch, end_offset, span_ms in self.log_dir.ages.marks.get((self.topic_id, self.partition), ()):
-            # After a change of the leader, later records may have the offsets of truncated ones.
+            # After a leader change, newer records may reuse the offsets of truncated ones.
             if offset < end_offset and not 0 <= self.epochs.end_offset_for(leader_epoch, self.next_offset)[1] <= offset:
                 added_ms += span_ms
         return added_ms
 
     def age_ms(self, segment: LogSegment, now_ms: int) -> int:
-        """The age of a segment's newest record. Raises OSError."""
+        """Return the age of a segment's newest record. Raises OSError."""
         age_ms = now_ms - segment.largest_timestamp
         if self.log_dir.ages.marks:
             is_active = segment is self.active_segment
@@ -709,7 +718,7 @@ class PartitionLog:
         return age_ms
 
     def ages_changed(self) -> None:
-        """The directory has other `ages`, which also count for `segment.ms`."""
+        """Apply the directory's new `ages` to the active segment, where they count towards `segment.ms`."""
         segment = self.active_segment
         segment.set_added_age(self.added_ms(segment.base_offset) if segment.size else 0)
 
@@ -721,14 +730,14 @@ class PartitionLog:
     def _added_to_producer(self, entry: ProducerStateEntry) -> int:
         if entry.rows and entry.batches[-1].timestamp == entry.last_timestamp:
             return self.added_ms(entry.last_offset)
-        return self.log_dir.ages.advances.added_ms(entry.last_timestamp)  # that of a marker
+        return self.log_dir.ages.advances.added_ms(entry.last_timestamp)  # the timestamp is a marker's
 
     def delete_old_segments(self, now_ms: int) -> int:
-        """Delete segments below the log start offset, and by `retention.bytes` and `retention.ms`; returns how many.
+        """Delete segments by log start offset, `retention.bytes` and `retention.ms`, and return how many.
 
-        Call it again until it returns 0: it deletes a limited number at once, as a log may have thousands. If
-        `cleanup.policy` is not `delete`, only segments below the log start offset are deleted, and never the active
-        one. Some files may have to stay for now: see `is_deletion_waiting`. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        One call deletes a limited number, because a log may have thousands, so repeat it until it returns 0. If
+        `cleanup.policy` lacks `delete`, only segments below the log start offset are deleted, and never the active one.
+        Some files may have to stay for now (see `is_deletion_waiting`). Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
         config = self.config
         deleted = self.delete_segments_below_start()
@@ -746,7 +755,7 @@ class PartitionLog:
         return deleted
 
     def delete_segments_below_start(self) -> int:
-        """Do the part of `delete_old_segments` that does not depend on the retention settings."""
+        """Delete the sealed segments that lie entirely below the log start offset, and return how many."""
         return self._delete_while(lambda s, end: end <= self.log_start_offset and s is not self.active_segment)
 
     @property
@@ -791,9 +800,10 @@ class PartitionLog:
         return self._delete(old)
 
     def _delete(self, old: list[LogSegment]) -> int:
-        """Rename the files now, and remove them after `file.delete.delay.ms`, as reads may still use them.
+        """Rename the segments' files now, and remove them after `file.delete.delay.ms`, as reads may still use them.
 
-        A segment with a file in use stays for the next check, and so do later ones. Returns how many are deleted.
+        Stops at the first segment with a file in use, which stays until the next check. Returns the number of deleted
+        segments.
         """
         paths: list[str] = []
         count = 0
@@ -828,7 +838,7 @@ class PartitionLog:
         self.increment_log_start_offset(self.high_watermark if offset == -1 else offset)
         return self.log_start_offset
 
-    # -- truncating: at once in memory, then the files on the flusher (`truncation.py`) --
+    # -- truncation: first in memory, then the files on the flusher (`truncation.py`) --
 
     def take_gap(self) -> int | None:
         """Return the offset from which a power cut may have lost records although later ones exist, and forget it.
@@ -839,10 +849,10 @@ class PartitionLog:
         return offset
 
     def truncate_to(self, offset: int, *, wait: bool = True) -> bool:
-        """Remove all records from `offset` on, as a follower does whose log differs from its leader's.
+        """Remove all records from `offset` on, as a follower does when its log diverges from the leader's.
 
-        Returns whether there were any. No write may be pending. Without `wait`, appends wait until the files are cut,
-        and not this call. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        Returns whether any were removed. No write may be pending. With `wait=False`, this returns before the files are
+        truncated, and later appends wait instead. Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
         self._check_no_pending_writes()
         if offset >= self.log_end_offset:
@@ -858,7 +868,7 @@ class PartitionLog:
             kept = [segment for segment in self.segments if segment.base_offset < offset]
             removed, last = list(self.segments)[len(kept) :], kept[-1]
             first_removed = self.reader.position_of(offset)
-            _ = last.file, last.time_index, last.txn_index.entries  # so that no descriptor is missing halfway
+            _ = last.file, last.time_index, last.txn_index.entries  # open them now, so nothing fails halfway
             self.segments.remove(removed)
             position = first_removed[1] if first_removed is not None and first_removed[0] is last else None
             last.unseal()
@@ -898,7 +908,7 @@ class PartitionLog:
             raise RuntimeError("a log with pending writes cannot be truncated")
 
     def _shorten(self, removed: list[LogSegment], last: LogSegment, end_offset: int, start_offset: int) -> FileCut:
-        """Truncate the log in memory; returns what is left to do with its files."""
+        """Truncate the log in memory, and return the job that truncates its files."""
         is_start_lower = start_offset < self.log_start_offset
         must_lower = end_offset < self.flushing.synced_offset
         reads_producers = not self._take_producers_back(end_offset)
@@ -923,12 +933,12 @@ class PartitionLog:
         return cut
 
     def _take_producers_back(self, end_offset: int) -> bool:
-        """Whether the producers' state at the new end is known without reading the log."""
+        """Try to rewind the producer state to `end_offset` without reading the log. Return whether that worked."""
         producers = self.producers
         if any(cut.reads_producers for cut in self.truncation.cuts):
             return False
         if not producers.producers and not producers.has_transactions:
-            producers.clear()  # there are no producers, so their batches were not truncated either
+            producers.clear()  # without producers, the truncation cannot have affected any
             producers.map_end_offset = end_offset
             return True
         return producers.go_back(end_offset, self.log_dir.forget_producers_before_ms)
@@ -942,7 +952,7 @@ class PartitionLog:
     # -- syncing and closing --
 
     def flush(self, required_offset: int = 0) -> Reply[None]:
-        """Sync everything appended so far. Records below `required_offset` do not count before that."""
+        """Sync everything appended so far. Records below `required_offset` cannot be committed until then."""
         reply = self.flushing.request(self.next_offset, required_offset)
         self._start_flush()
         return reply
@@ -964,13 +974,13 @@ class PartitionLog:
             flushing.resolve_waiters(self.log_dir.storage_error())
             return
         if target <= flushing.synced_offset and flushing.waiters[0][0] > target:
-            return  # nothing new is written yet: the end of the pending write calls this again
+            return  # nothing new is written yet; `_written` calls this again
         flushing.is_running = True
         work = self._flush_job(target)
         self.jobs.submit(work, partial(self._flushed, work, target))
 
     def _flush_job(self, target: int) -> Callable[[], None]:
-        # A pending truncation may still write the epochs of its moment over newer ones: these are written again then.
+        # A pending truncation may overwrite the file with its older epochs, so keep the epochs marked dirty.
         epochs = self.epochs.encode() if self.truncation.cuts else self.epochs.unwritten()
         return self.flushing.job(self.segments, target, epochs)
 
@@ -980,7 +990,7 @@ class PartitionLog:
         if isinstance(error, OSError):
             failure = log_dir.fail_unless_deleted(error, self.directory)
             if self.jobs.is_retriable(failure):
-                # A truncation may run before the retry, which then replaces its epochs by older ones and syncs no
+                # If a truncation runs before the retry, the retry overwrites its epochs with older ones and syncs no
                 # later records.
                 self.epochs.mark_unwritten()
                 self.jobs.retry(work, partial(self._flushed, work, written), error)

@@ -1,6 +1,6 @@
-"""`partition.metadata`: the topic id of a partition directory.
+"""Reads and writes `partition.metadata`, which holds the topic id of a partition directory.
 
-Two lines, `version: 0` and `topic_id: <uuid>`, without a newline at the end.
+The file has two lines, `version: 0` and `topic_id: <uuid>`, without a trailing newline.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class InconsistentTopicId(Exception):
 
 
 def read_topic_id(disk: Disk, path: str) -> bytes | None:
-    """The topic id (16 bytes); None if there is no file. Raises InconsistentTopicId."""
+    """Return the 16-byte topic id, or None if the file is missing. Raises InconsistentTopicId."""
     try:
         text = disk.read(path).decode()
     except FileNotFoundError:
@@ -40,5 +40,5 @@ def read_topic_id(disk: Disk, path: str) -> bytes | None:
 
 
 def write_topic_id(disk: Disk, path: str, topic_id: bytes) -> None:
-    """Replace the file."""
+    """Replace the file atomically."""
     disk.write_atomic(path, f"version: 0\ntopic_id: {uuid_text(topic_id)}".encode())

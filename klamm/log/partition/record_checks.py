@@ -1,7 +1,7 @@
-"""How a leader checks the records of a produced batch and stores them, with the results of Kafka's LogValidator.
+"""Validates the records of a produced batch and converts it for storage, with the results of Kafka's LogValidator.
 
-Every record is checked (`kproto/record_walk.py`). A header that does not match the records is corrected: some clients
-leave the highest timestamp out.
+Every record is checked (`kproto/record_walk.py`). A header that does not match the records is corrected, because some
+clients leave out the max timestamp.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ if TYPE_CHECKING:
 INT64_MIN: Final = -INT64_MAX - 1
 
 WALKED_AT_ONCE_BYTES: Final = 1 << 22 if native.IS_ON else 1 << 17
-"""Records of this size are checked in a few milliseconds, however small they are."""
+"""The most record data that is validated on the event loop. It takes a few milliseconds, even with tiny records."""
 OPENED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
-"""Data of this size is decompressed in a few milliseconds."""
+"""The most data that is decompressed on the event loop, which takes a few milliseconds."""
 SMALL_BYTES: Final = 1 << 17
-"""Compressed batches with at most so much data are decompressed in one call."""
+"""Batches that decompress to at most this size are decompressed in one call."""
 REBUILT_AT_ONCE_BYTES: Final = 1 << 14
 RECORD_ERRORS_MAX: Final = 1000
-"""The maximum of refused records in a response. Kafka lists all of them, sometimes a million."""
+"""The most record errors in a response. Kafka lists all of them, which can be a million."""
 _WITHOUT_KEY: Final = "Compacted topic cannot accept message without key"
 
 
 class TakesLong(Exception):
-    """Checking the batch would block the event loop: do it on a thread."""
+    """Validating the batch would block the event loop, so the caller must do it on a thread."""
 
 
 class InvalidRecords(KafkaError):
@@ -49,7 +49,7 @@ class InvalidRecords(KafkaError):
         self.record_errors = record_errors
 
     def in_response(self, partition: str) -> tuple[str, list[tuple[int, str]]]:
-        """Kafka's message and record errors for a partition, `topic-0`."""
+        """Return Kafka's error message and record errors for a Produce response. `partition` is like `topic-0`."""
         rows = [
             (index, f"{why} in topic partition {partition}" if why == _WITHOUT_KEY else why)
             for index, why in self.record_errors
@@ -78,14 +78,17 @@ def too_large(size: int, config: LogConfig) -> KafkaError:
 
 
 def takes_long(size: int, codec: int, config: LogConfig) -> bool:
-    """Whether a batch is so large that its check would block the event loop."""
+    """Return whether a batch is so large that validating it would block the event loop."""
     if config.target_codec not in (None, codec):
         return size > REBUILT_AT_ONCE_BYTES
     return size > (OPENED_AT_ONCE_BYTES if codec else WALKED_AT_ONCE_BYTES)
 
 
 def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
-    """Whether a client's batch is valid and is stored as it is, if that is quick to see. Else it needs `prepare`."""
+    """Fast path: return True if a client's batch is valid and can be stored unchanged.
+
+    False means that the batch needs the full check in `validation.prepare`, not that it is invalid.
+    """
     base, length, _, magic, crc, attributes, delta, base_ms, max_ms, producer_id, _, sequence, count = header
     codec = attributes & ~records.TRANSACTIONAL
     size = len(batch)
@@ -116,12 +119,12 @@ def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_m
 
 
 def open_small(codec: int, payload: RecordBytes) -> bytes | None:
-    """The decompressed records of a batch; None if they are damaged, or have more than SMALL_BYTES."""
+    """Decompress a batch's records. Return None if they are damaged or larger than SMALL_BYTES."""
     return compression.decompress_small(codec, payload, SMALL_BYTES)
 
 
 def stored_form(batch: Batch, view: memoryview, config: LogConfig, now_ms: int, *, at_once: bool) -> memoryview:
-    """Check the records of `batch` and return it as it is to be stored: `view` with a corrected header, or a new batch.
+    """Validate the records of `batch`, and return the bytes to store: `view` with a corrected header, or a new batch.
 
     Raises KafkaError, InvalidRecords for invalid records, and with `at_once` TakesLong.
     """
@@ -142,12 +145,12 @@ def stored_form(batch: Batch, view: memoryview, config: LogConfig, now_ms: int, 
 
 
 def _unexpected(message: str) -> KafkaError:
-    """Errors for which Kafka's broker has an unexpected exception."""
+    """Return UNKNOWN_SERVER_ERROR, for input on which Kafka's broker throws an unexpected exception."""
     return KafkaError(errors.UNKNOWN_SERVER_ERROR, message)
 
 
 def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
-    """The decompressed records. Raises KafkaError, TakesLong."""
+    """Decompress the batch's records. Raises KafkaError or TakesLong."""
     if at_once:
         limit = REBUILT_AT_ONCE_BYTES if is_rebuilt else OPENED_AT_ONCE_BYTES
         # zstd decompresses in tiny steps if the limit is low. Stopping here is faster.
@@ -173,7 +176,7 @@ def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
 def _check(
     batch: Batch, data: memoryview, position: int, config: LogConfig, now_ms: int, is_exact: bool
 ) -> tuple[bool, int]:
-    """(whether the offsets count up from 0, the highest timestamp). Raises KafkaError."""
+    """Validate every record. Return (whether the offsets count up from 0, max timestamp). Raises KafkaError."""
     earliest = now_ms - config.message_timestamp_before_max_ms
     latest = min(now_ms + config.message_timestamp_after_max_ms, INT64_MAX)
     bounds = (earliest, latest)
@@ -205,7 +208,7 @@ def _check(
         else:
             why = _WITHOUT_KEY
         refused.append((index, why))
-        if len(refused) >= RECORD_ERRORS_MAX:  # the others only have to be complete
+        if len(refused) >= RECORD_ERRORS_MAX:  # from here on, check only the framing
             needs_keys, bounds = False, (INT64_MIN, INT64_MAX)
         index += 1
     if batch.is_log_append_time:
@@ -232,7 +235,7 @@ def _out_of_range(timestamp: int, offset: int, config: LogConfig, now_ms: int) -
 
 
 def _claimed(record: Record, is_exact: bool) -> str:
-    """The error for a producer that claims log append time. Kafka names the class with which it reads the record."""
+    """Return Kafka's message for a producer that sets LogAppendTime. It names Kafka's record class."""
     kind, null_size = ("DefaultRecord", 0) if is_exact else ("PartialDefaultRecord", -1)
     key, value = (null_size if part is None else len(part) for part in (record.key, record.value))
     return (
@@ -244,7 +247,7 @@ def _claimed(record: Record, is_exact: bool) -> str:
 def _rebuild(
     batch: Batch, data: memoryview, position: int, codec: int, config: LogConfig, is_in_order: bool
 ) -> memoryview:
-    """The same records with another codec (`compression.type` of the topic)."""
+    """Recompress the batch with the codec of the topic's `compression.type`."""
     has_append_time, producer_id = batch.is_log_append_time, batch.producer_id
     bounds = (NO_TIMESTAMP, INT64_MAX)
     if not has_append_time and (
@@ -273,7 +276,7 @@ def _rebuild(
 
 
 def _begins_with_its_base(data: memoryview, position: int) -> bool:
-    """Whether the first record has the base timestamp. All clients do this, but not every handmade batch."""
+    """Return whether the first record's timestamp delta is 0, as with all clients but not all handmade batches."""
     while data[position] > 127:
         position += 1
     return data[position + 2] == 0  # after the length and the attributes

@@ -1,10 +1,10 @@
-"""Opens a log, after a clean shutdown or a crash.
+"""Opens a log after a clean shutdown or a crash, like Kafka's LogLoader.
 
-After a clean shutdown, files are used as they are, and indexes are checked when first used. Otherwise everything from
-the recovery point on is read: the log ends at the first batch that is incomplete, damaged or out of order, and its
-indexes, epochs and producers are rebuilt from the batches. Everything below the recovery point was synced. The
-directory is synced before anything is appended, so that removed segments stay removed. docs/internals/recovery.md
-explains where Kafka handles damage differently, and why.
+After a clean shutdown the files are used as they are, and indexes are checked on first use. After a crash, everything
+below the recovery point is known to be synced, and everything from there on is read. The log is truncated at the first
+batch that is incomplete, damaged or out of order, and its indexes, epochs and producer state are rebuilt from the
+batches. The directory is synced before anything is appended, so that removed segments stay removed.
+docs/internals/recovery.md explains where Kafka handles damage differently, and why.
 """
 
 from __future__ import annotations
@@ -69,12 +69,12 @@ def open_log(
     cleaned_offset: int = 0,
     obsolete: set[str] | None = None,
 ) -> PartitionLog:
-    """Open the log in `directory` (a path), and create it if it is missing. Raises OSError, InconsistentTopicId.
+    """Open the log at the path `directory`, creating it if it is missing. Raises OSError or InconsistentTopicId.
 
-    `is_clean`: the last shutdown was clean. The offsets are those of the checkpoints, 0 if there are none; records
-    below `cleaned_offset` were compacted. If `partition.metadata` is missing, `topic_id` is written to it on the
-    flusher; otherwise it must match. `stored_topic_id` is that of the file, if the caller has read it. `obsolete` gets
-    the paths of producer snapshots, for the caller to remove.
+    `is_clean` says whether the last shutdown was clean. The offsets come from the checkpoints, and are 0 without one.
+    Records below `cleaned_offset` were compacted. `topic_id` must match `partition.metadata`, or is written there if
+    the file is missing. `stored_topic_id` is the file's id if the caller has already read it. If `obsolete` is given,
+    obsolete producer snapshots are not removed, and their paths are added to it.
     """
     disk = log_dir.disk
     if stored_topic_id is None:
@@ -114,7 +114,7 @@ def open_log(
 
 
 class _Found(NamedTuple):
-    """The content of a directory. `snapshot_offset` is that of the newest producer snapshot, or the log's start."""
+    """The state loaded from a partition directory. Without a producer snapshot, `snapshot_offset` is the log start."""
 
     segments: list[LogSegment]
     epochs: LeaderEpochs
@@ -192,14 +192,14 @@ def _clear(disk: Disk, directory: str) -> list[str]:
     left = []
     for name in names:
         if name.endswith(_LEFTOVERS) and not name.endswith(_SNAPSHOT_BEING_DELETED):
-            remove_unless_busy(disk, f"{directory}/{name}")  # otherwise a later start removes it
+            remove_unless_busy(disk, f"{directory}/{name}")  # otherwise a later startup removes it
         else:
             left.append(name)
     return left
 
 
 def _find_segments(disk: Disk, directory: str, names: list[str], config: LogConfig, now_ms: int) -> list[LogSegment]:
-    """The segments by base offset. Removes indexes without a segment, and ignores unknown names."""
+    """Return the segments, sorted by base offset. Remove indexes without a segment, and ignore unknown files."""
     segments = []
     stems = set()
     for name in names:
@@ -226,9 +226,9 @@ def _remove(disk: Disk, segments: list[LogSegment]) -> None:
 
 
 def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> LeaderEpochs:
-    """The leader epochs of the file, or those of the batches in `segments` if it has none.
+    """Read the leader epoch checkpoint. If it is missing, empty or invalid, rebuild it from `segments`.
 
-    Kafka leaves an empty file if it is killed early, and does not start with an invalid one.
+    Kafka leaves an empty file if it is killed early, and refuses to start with an invalid one.
     """
     path = f"{directory}/{epoch_checkpoint.FILE}"
     try:
@@ -264,7 +264,7 @@ def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: Snap
 
 
 def _end(segment: LogSegment) -> int:
-    """The end offset of a log with this last segment. Truncates what follows the last whole batch.
+    """Return the end offset of the log's last segment, and truncate any bytes after its last whole batch.
 
     Kafka leaves these bytes in the file, and appends after them.
     """
@@ -352,9 +352,9 @@ def _recover(
 
 
 def _overlaps(segment: LogSegment, previous_end: int) -> bool:
-    """Whether a segment has offsets that the previous segment has too, and not only a name that is too low.
+    """Return whether a segment's first batch overlaps the previous segment. A low file name alone does not count.
 
-    That happens when a power cut brings back a segment that an interrupted truncation had removed.
+    An overlap occurs when a power cut brings back a segment that an interrupted truncation had removed.
     """
     if segment.base_offset >= previous_end:
         return False
@@ -367,11 +367,11 @@ def _remove_from(disk: Disk, segments: list[LogSegment], index: int) -> None:
 
 
 def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offset: int, cleaned_offset: int) -> int:
-    """Remove segments at the end that have lost all their records, if the one before has lost a part. Returns the end
-    offset.
+    """Remove trailing empty segments that follow an offset gap, and return the log's end offset.
 
-    A power cut has kept the names of files, but not their content. A follower could not cross such a gap at the end of
-    its leader's log, as no batch follows it. Compaction also leaves gaps, below `cleaned_offset`.
+    Such segments appear when a power cut keeps file names but loses their content. A follower could not cross a gap at
+    the end of its leader's log, because no batch follows it. Gaps below `cleaned_offset` come from compaction and are
+    kept.
     """
     dropped = []
     while len(segments) > first + 1 and not segments[-1].size:
@@ -395,10 +395,10 @@ def _first_gap(segments: list[LogSegment], from_offset: int) -> int | None:
 
 
 def _split(disk: Disk, segments: list[LogSegment], index: int, part: ValidPart, now_ms: int) -> LogSegment | None:
-    """Move the batches that are too far from the segment's base offset to a new one (KAFKA-6264); None if they are
-    damaged.
+    """Move the batches whose offsets overflow the segment's int32 range into a new segment (KAFKA-6264).
 
-    The new segment is complete and synced before the old one is truncated, so a crash in between only repeats this.
+    Return the new segment, or None if those batches are damaged. The new segment is complete and synced before the old
+    one is truncated, so after a crash in between the split is simply repeated.
     """
     segment = segments[index]
     base_offset = segment.base_offset_at(part.size)

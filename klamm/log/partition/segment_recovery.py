@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from klamm.log.segment.txn_index import AbortedTxn
 
 _LEGACY: Final = struct.Struct(">qiIbb")
-"""offset, size, crc, magic, attributes of a message of version 0 or 1."""
+"""The offset, size, CRC, magic and attributes of a message in format 0 or 1."""
 _INT64: Final = struct.Struct(">q")
 _LEGACY_TIMESTAMP_AT: Final = 18
 _LEGACY_SIZE_MIN: Final = 14
 _SIZE_MIN: Final = HEADER_SIZE - LOG_OVERHEAD
 _WINDOW_BYTES: Final = 1 << 18
-"""The size of a read, so that the CRC finds the data in the processor's cache."""
+"""The read size. It is small enough that the data is still in the CPU cache when its CRC is computed."""
 _BATCH_IN_WINDOW_MAX: Final = 1 << 22
 """Larger batches are read and checked in pieces."""
 _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
@@ -39,9 +39,9 @@ _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
 
 
 def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState) -> ValidPart:
-    """Read the first `size` bytes of a segment. Updates `epochs` and `producers`, which have the state before it.
+    """Validate the first `size` bytes of a segment, and return its valid prefix with rebuilt indexes.
 
-    Raises OSError.
+    `epochs` and `producers` hold the state before the segment, and are updated. Raises OSError.
     """
     file, base_offset, interval = segment.file, segment.base_offset, segment.index_interval_bytes
     offset_index, time_index = OffsetIndex(base_offset), TimeIndex(base_offset)
@@ -109,13 +109,13 @@ def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, produc
 
 
 def _crc32c() -> Callable[..., int]:
-    """The function of the library, which replaces `records.crc32c` at its first call."""
+    """Return the real CRC-32C function. `records.crc32c` is a stub that replaces itself at its first call."""
     records.crc32c(b"")
     return records.crc32c
 
 
 def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int]) -> int:
-    """The checksum of the file's bytes from `start` to `end`, without reading them all at once."""
+    """Compute the checksum of the file's bytes from `start` to `end`, one chunk at a time."""
     value = 0
     while start < end:
         piece = file.pread(min(_WINDOW_BYTES, end - start), start)
@@ -127,9 +127,10 @@ def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int]) -
 
 
 def _legacy_header(file: File, window: memoryview, position: int, size: int) -> BatchHeader | None:
-    """The header that corresponds to a valid message of version 0 or 1 at `position`; None if there is none.
+    """Return a batch header for the format 0 or 1 message at `position`, or None if there is no valid message.
 
-    A message has the offset of its last record, which is enough here, so it is not decompressed.
+    A compressed message carries the offset of its last record, which is all that recovery needs, so it is not
+    decompressed.
     """
     if len(window) < _LEGACY.size:
         return None

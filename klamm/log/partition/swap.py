@@ -80,22 +80,20 @@ def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str],
 
 
 def remove_cleaned(disk: Disk, directory: str) -> None:
-    """Remove the cleaned segments that are not used. After a crash, one would undo a later swap. Raises OSError."""
+    """Remove unused `.cleaned` files, which would make recovery undo a later swap. Raises OSError."""
     for name in disk.list_directory(directory):
         if name.endswith(CLEANED_SUFFIX):
             disk.remove(f"{directory}/{name}")
 
 
 def _offset(name: str) -> int:
-    """The offset in the name of a segment's file with any suffixes; -1 if it has none."""
+    """Return the offset in a segment file's name, or -1 if there is none."""
     stem = name.partition(".")[0]
     return int(stem) if stem.isdigit() else -1
 
 
 def _remove_replaced(disk: Disk, directory: str, swaps: list[str]) -> None:
-    """Remove all files of the segments that the cleaned ones replace, from the first base offset to the last end
-    offset.
-    """
+    """Remove the files of all old segments in the offset range that the `.log.swap` files cover."""
     if not swaps:
         return
     first = min(_offset(name) for name in swaps)
@@ -107,7 +105,7 @@ def _remove_replaced(disk: Disk, directory: str, swaps: list[str]) -> None:
 
 
 def _end_offset(disk: Disk, directory: str, name: str) -> int:
-    """The next offset after the last batch of a `.log.swap` file, which was synced before it got this name."""
+    """Return the end offset of a `.log.swap` file. The file is complete, because it was synced before its rename."""
     path = f"{directory}/{name}"
     end = _offset(name)
     position, size = 0, disk.size(path)

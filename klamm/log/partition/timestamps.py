@@ -30,10 +30,11 @@ class TimestampOffset(NamedTuple):
 
 
 def offset_for_timestamp(log: PartitionLog, timestamp: int, *, goes_on: bool = True) -> TimestampOffset | None:
-    """The first record at or above `timestamp`, from the log start offset on; None if there is none.
+    """Return the lowest-offset record with a timestamp of at least `timestamp`, or None.
 
-    The first is the one with the lowest offset, as timestamps need not increase. Without `goes_on`, only the first
-    segment with such a timestamp is searched, as in Kafka. Raises CorruptBatch; KafkaError: KAFKA_STORAGE_ERROR.
+    The search begins at the log start offset. Timestamps need not increase with offsets. With `goes_on=False`, only the
+    first segment with such a timestamp is searched, as in Kafka. Raises CorruptBatch or KafkaError
+    (KAFKA_STORAGE_ERROR).
     """
     try:
         for segment in log.segments:
@@ -63,7 +64,10 @@ def _search(segment: LogSegment, timestamp: int, start_offset: int) -> Timestamp
 
 
 def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampOffset | None:
-    """The first record of `batch` at or above both limits. Raises InvalidRecord, CompressionError."""
+    """Return the batch's first record that reaches `timestamp` and `start_offset`, or None.
+
+    Raises InvalidRecord or CompressionError.
+    """
     epoch = batch.partition_leader_epoch
     if batch.magic != records.MAGIC or batch.is_log_append_time or timestamp == INT64_MIN:
         for record in records.iter_records(batch):
@@ -86,10 +90,10 @@ def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampO
 
 
 def max_timestamp(log: PartitionLog) -> TimestampOffset | None:
-    """The first record with the highest timestamp of the log; None if the log is empty (ListOffsets -3, KIP-734).
+    """Return the first record with the log's highest timestamp, or None if there is none (ListOffsets -3, KIP-734).
 
-    As in Kafka it may be below the log start offset: records hidden by DeleteRecords count until their segment is
-    deleted. Raises CorruptBatch; KafkaError: KAFKA_STORAGE_ERROR.
+    As in Kafka, the record may be below the log start offset: records hidden by DeleteRecords count until their segment
+    is deleted. Raises CorruptBatch or KafkaError (KAFKA_STORAGE_ERROR).
     """
     best: LogSegment | None = None
     try:

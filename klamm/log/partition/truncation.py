@@ -1,8 +1,8 @@
-"""Cuts the files of a log that `PartitionLog` has truncated in memory.
+"""Truncates the files of a log that `PartitionLog` has already truncated in memory.
 
-Offsets, epochs and producers are already those of the shorter log, and reads end there. Appends wait until the files
-are cut. Before that the checkpoints are lowered, with one write for many logs: after a crash, no checkpoint may cover
-records that were not appended yet.
+The offsets, epochs and producer state already describe the shorter log, so reads stop at the new end. Appends wait
+until the files are truncated. The checkpoints are lowered first, with one write for many logs, because after a crash no
+checkpoint may cover offsets that were rewritten.
 """
 
 from __future__ import annotations
@@ -35,9 +35,10 @@ _COPY_BYTES: Final = 1 << 20
 
 
 class FileCut:
-    """The file part of a truncation, a job for the flusher. It copies what it needs, as the log changes meanwhile.
+    """The flusher job that truncates a log's files. It copies the state it needs, because the log keeps changing.
 
-    A crash may interrupt it at any point: whole segments are removed and this is synced, before the last one is cut.
+    A crash may interrupt it at any point, so it removes whole segments and syncs the directory before it truncates the
+    last segment.
     """
 
     def __init__(
@@ -49,7 +50,7 @@ class FileCut:
         offsets: range,
         finished: Callable[[FileCut], None],
     ) -> None:
-        """`segments` and `offsets` are what is left of the log. `finished` is called when the files are cut."""
+        """Prepare the job. `segments` and `offsets` are what remains of the log. `finished` is called at the end."""
         self.finished = finished
         self.last = last = segments.last
         self.checkpoints: list[str] = []
@@ -60,11 +61,11 @@ class FileCut:
         self._removed = removed
         self._path = last.path
         self.position: int | None = None
-        """Where the file of the last segment is cut."""
+        """The new size of the last segment's file, or None if it is unchanged."""
         self.is_lent = False
-        """Whether reads have views of the part after that. A shorter copy then replaces the file."""
+        """Whether readers hold mapped views beyond `position`. The file is then replaced with a shorter copy."""
         self.preallocated_bytes: int | None = None
-        """The size of the last segment's new file; None if the file exists."""
+        """The initial size of the last segment's file if the job must create it, or None if the file exists."""
         self.aborted: tuple[str, bytes] | None = None
         """Path and content of the transaction index, if it changes."""
         self.epochs: bytes | None = None
@@ -75,12 +76,12 @@ class FileCut:
         self.reads_producers = False
         """Whether the producers' state must be read from the log."""
         self.producers: ProducerState | None = None
-        """The state that was read."""
+        """The producer state that the job has read from the log."""
         self.deleted: list[str] = []
         """The files to delete later."""
 
     def close_segments(self) -> None:
-        """Close the files that this job renames or replaces. On the event loop."""
+        """Close the files that this job renames or replaces. Called on the event loop."""
         for segment in self._removed + [self.last] * self.is_lent:
             segment.close_and_unmap()
 
@@ -135,11 +136,11 @@ class FileCut:
         self._disk.fsync_directory(self._directory)
 
     def _read_producers(self, snapshots: Snapshots) -> None:
-        """Read the state from the newest snapshot on, through separate file descriptors."""
+        """Rebuild the producer state from the newest snapshot, through separate file descriptors."""
         segments = []
         for base_offset, size in self._segments:
             segment = LogSegment(self._disk, self._directory, base_offset, size, 0)
-            segment.reset()  # without an index, which would be rebuilt for a single lookup at most
+            segment.reset()  # skip the index, which is not worth rebuilding for one lookup
             segment.size = size
             segments.append(segment)
         producers = ProducerState()
@@ -152,19 +153,19 @@ class FileCut:
 
 
 class Truncation:
-    """The truncations of one log whose files are not cut yet, and the appends that wait for them."""
+    """The pending file truncations of one log, and the appends that wait for them."""
 
     __slots__ = ("_directory", "_jobs", "_log_dir", "cuts", "waiting")
 
     def __init__(self, log_dir: LogDir, directory: str, jobs: LogJobs) -> None:
         self._log_dir, self._directory, self._jobs = log_dir, directory, jobs
         self.cuts: list[FileCut] = []
-        """The oldest first."""
+        """The pending truncations, oldest first."""
         self.waiting: list[tuple[Callable[[], Reply[None] | None], Reply[None]]] = []
-        """(append, reply) of the appends that wait for them."""
+        """The (append function, reply) of each waiting append."""
 
     def add(self, cut: FileCut, *, wait: bool) -> None:
-        """Cut the files after those of earlier truncations: with `wait` now, else on the flusher."""
+        """Queue a truncation. With `wait`, finish all queued truncations now instead of on the flusher."""
         self.cuts.append(cut)
         cut.close_segments()
         if wait:
@@ -193,7 +194,7 @@ class Truncation:
             self.give_up(error)
 
     def _start_again(self, cut: FileCut, error: Exception) -> None:
-        """The checkpoints were not written, but the disk is healthy."""
+        """Retry after a transient error in writing the checkpoints."""
         if not isinstance(error, FileInUse):
             self._start(cut)
         else:
@@ -204,7 +205,7 @@ class Truncation:
         self._jobs.submit(cut, partial(self._done, cut))
 
     def _done(self, cut: FileCut, error: Exception | None) -> None:
-        """The files are cut, or could not be. On the event loop."""
+        """Handle the result of a truncation job, on the event loop."""
         log_dir = self._log_dir
         if not self._is_next(cut):
             return  # the log was closed
@@ -225,10 +226,11 @@ class Truncation:
             self._resume_appends()
 
     def settle(self) -> None:
-        """Cut the files of all truncations now. Waits for this log's jobs. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        """Finish all pending truncations now, after this log's jobs. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
-        Does not wait for a file in use, nor for a free file descriptor, as the caller may be the one that closes
-        connections. It raises a TryLater then, and the truncation continues by itself.
+        This does not wait for a file in use or a free file descriptor, because blocking the event loop could keep
+        connections from being closed. In those cases it raises TryLater, and the truncation continues in the
+        background.
         """
         log_dir, jobs = self._log_dir, self._jobs
         while self.cuts:
@@ -268,7 +270,7 @@ class Truncation:
     # -- appends --
 
     def append_when_cut(self, append: Callable[[], Reply[None] | None]) -> Reply[None]:
-        """Call `append` when the files are cut. It returns the end of its write, or None if that is done."""
+        """Call `append` once the files are truncated. `append` returns its pending write's reply, or None."""
         reply: Reply[None] = Reply()
         self.waiting.append((append, reply))
         return reply
@@ -293,6 +295,6 @@ class Truncation:
             reply.resolve(error)
 
     def give_up(self, error: Exception) -> None:
-        """The log was closed or its disk has failed: its files are not cut, and waiting appends fail."""
+        """Drop the pending truncations and fail the waiting appends, because the log was closed or its disk failed."""
         self.cuts.clear()
         self.refuse_appends(error)

@@ -1,7 +1,7 @@
-"""Checks batches before they are appended. A leader also converts them for storage.
+"""Validates batches before they are appended, with Kafka's error codes. A leader also converts them for storage.
 
-`prepare` is the complete check, for batches that the short one in `PartitionLog.append_as_leader` does not accept.
-Error codes are Kafka's. `record_checks.py` checks the records.
+`prepare` is the full check, for batches that the fast path in `PartitionLog.append_as_leader` does not accept.
+`record_checks.py` checks the individual records.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class NotOneBatch(KafkaError):
 
 
 def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
-    """The one batch of an append; an incomplete batch after it is ignored.
+    """Return the single batch of an append. An incomplete batch after it is ignored.
 
     Raises KafkaError: INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE.
     """
@@ -57,10 +57,10 @@ def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
 
 
 def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at_once: bool = False) -> memoryview:
-    """Check an append and return its one batch as it is to be stored (writable).
+    """Validate an append, and return its single batch as a writable buffer, ready to be stored.
 
-    Changes `data` in place where that is enough. Raises KafkaError, InvalidRecords for invalid records, and with
-    `at_once` TakesLong, before the check takes long.
+    `data` is changed in place where possible. Raises KafkaError, or InvalidRecords for invalid records. With `at_once`,
+    raises TakesLong instead of starting a slow check.
     """
     if at_once and len(data) >= records.HEADER_SIZE:
         codec = data[records.ATTRIBUTES_AT + 1] & records.COMPRESSION_MASK
@@ -83,7 +83,10 @@ def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at
 
 
 def replicated_batches(batches: Buffer, expected: int, leader_epoch: int | None, name: str) -> list[Batch]:
-    """The whole batches from a leader that the log `name`, which ends at `expected`, appends. Raises KafkaError."""
+    """Validate the batches fetched from the leader, and return the whole ones to append. Raises KafkaError.
+
+    `expected` is the log's next offset, and `name` identifies the log in messages.
+    """
     valid = []
     for batch in records.batches(batches):
         records.validate_batch(batch.view)

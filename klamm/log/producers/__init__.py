@@ -1,4 +1,4 @@
-"""A log remembers its producers, so that it can refuse duplicates and follow transactions.
+"""The producer state of a log, which detects duplicate batches and tracks open transactions.
 
 Begin with `producer_state.py`.
 """

@@ -1,4 +1,4 @@
-"""What a log knows of one producer: its epoch, its last batches, and the start of its open transaction."""
+"""A log's state for one producer: its epoch, its last batches, and the first offset of its open transaction."""
 
 from __future__ import annotations
 
@@ -12,9 +12,7 @@ NO_TXN: Final = -1
 
 
 class BatchMetadata(NamedTuple):
-    """An appended batch of a producer. `offset_delta` is the last minus the first offset, and the same for its
-    sequences.
-    """
+    """A batch that a producer has appended. `offset_delta` is last minus first, for both offsets and sequences."""
 
     last_sequence: int
     last_offset: int
@@ -35,9 +33,9 @@ BatchRow = tuple[int, int, int, int]
 
 
 class ProducerStateEntry(NamedTuple):
-    """One producer id. `last_timestamp` is in ms.
+    """The state of one producer id. `last_timestamp` is in ms.
 
-    Immutable: an append replaces the entry, so that a list of entries is a snapshot of its moment.
+    Entries are immutable and an append replaces them, so a list of entries is a consistent snapshot.
     """
 
     producer_id: int
@@ -50,7 +48,7 @@ class ProducerStateEntry(NamedTuple):
 
     @property
     def batches(self) -> list[BatchMetadata]:
-        """The last five, oldest first."""
+        """The producer's last five batches, oldest first."""
         return [BatchMetadata(*row) for row in self.rows]
 
     @property
@@ -63,11 +61,11 @@ class ProducerStateEntry(NamedTuple):
         return self.rows[-1][1] if self.rows else -1
 
     def is_alive(self, forget_before_ms: int) -> bool:
-        """Whether the producer is still remembered: its last record is newer than that, or its transaction is open."""
+        """Return whether the producer has an open transaction or a record newer than `forget_before_ms`."""
         return self.last_timestamp > forget_before_ms or self.current_txn_first_offset != NO_TXN
 
     def duplicate(self, producer_epoch: int, first_sequence: int, last_sequence: int) -> BatchMetadata | None:
-        """The one of the last five batches with these sequence numbers."""
+        """Return the recent batch with this epoch and these sequence numbers, or None."""
         if producer_epoch == self.producer_epoch:
             for batch in self.batches:
                 if batch.last_sequence == last_sequence and batch.first_sequence == first_sequence:

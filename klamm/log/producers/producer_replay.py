@@ -1,7 +1,7 @@
-"""Rebuilds the producers' state of a log that is opened or truncated: from the newest valid snapshot and the batches.
+"""Rebuilds a log's producer state on open or truncation, from the newest valid snapshot and the batches after it.
 
-Only snapshots below the valid part of the log are used. Obsolete files are removed by Kafka's rules. Batches in the log
-are not checked.
+Only snapshots within the valid part of the log are used. Obsolete snapshots are removed by Kafka's rules. The replayed
+batches are not validated.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _SEQUENCE_MAX: Final = 0x7FFFFFFF
 
 
 class Snapshots:
-    """The snapshot files in a partition's directory, by offset.
+    """The producer snapshot files in a partition's directory, by offset.
 
-    Producers are loaded only if their last record is newer than `forget_before_ms`, or if they have an open
-    transaction. With `obsolete`, the paths of files to remove are collected there instead.
+    A producer is loaded only if its last record is newer than `forget_before_ms` or its transaction is open. If
+    `obsolete` is given, files are not removed, and their paths are added to it.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class Snapshots:
         return offset in self._names
 
     def newest(self, default: int) -> int:
-        """The highest offset; `default` if there is none."""
+        """Return the offset of the newest snapshot, or `default` if there is none."""
         return max(self._names, default=default)
 
     def _remove(self, offset: int) -> None:
@@ -60,7 +60,7 @@ class Snapshots:
         remove(f"{self._directory}/{self._names.pop(offset)}")
 
     def keep_between(self, start: int, end: int) -> None:
-        """Remove the snapshots up to `start`, as no records are left there, and those above `end`."""
+        """Remove the snapshots at or below the log start offset `start`, and those above `end`."""
         for offset in [offset for offset in self._names if not start < offset <= end]:
             self._remove(offset)
 
@@ -73,9 +73,7 @@ class Snapshots:
             self._remove(offset)
 
     def load(self, producers: ProducerState, end: int, default: int) -> int:
-        """Load the newest readable snapshot up to `end` into `producers`; returns its offset, or `default` if there is
-        none.
-        """
+        """Load the newest readable snapshot up to `end` into `producers`. Return its offset, or else `default`."""
         producers.clear()
         for offset in sorted((offset for offset in self._names if offset <= end), reverse=True):
             path = f"{self._directory}/{self._names[offset]}"
@@ -99,7 +97,7 @@ class Snapshots:
 
 
 def take_batch(producers: ProducerState, header: BatchHeader, batch: Buffer) -> CompletedTxn | None:
-    """Apply a batch of a producer; returns the transaction that it ends, if it is a marker."""
+    """Apply a batch to the producer state. If it is a marker, return the transaction that it ends."""
     base_offset, _, _, _, _, attributes, delta, _, max_timestamp, producer_id, epoch, sequence, _ = header
     if not attributes & records.CONTROL:
         last_sequence = (sequence + delta) & _SEQUENCE_MAX if sequence >= 0 else -1
@@ -119,12 +117,12 @@ def take_batch(producers: ProducerState, header: BatchHeader, batch: Buffer) -> 
 
 
 def aborted_of(producers: ProducerState, completed: CompletedTxn) -> AbortedTxn:
-    """The index entry of a transaction that has just ended."""
+    """Return the transaction index entry for a transaction that has just been aborted."""
     return aborted_txn(completed, producers.last_stable_offset_after(completed))
 
 
 def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int) -> None:
-    """Apply all batches of `segments` with `start` or later offsets."""
+    """Apply the batches of `segments` from offset `start` on."""
     for segment in segments:
         if not segment.size:
             continue
@@ -146,9 +144,9 @@ def load_producers(
     end: int,
     keep_at: Collection[int] = (),
 ) -> int:
-    """Load the state at `end`; returns the offset of the newest snapshot, or `start` (the log's) if there is none.
+    """Rebuild the producer state at offset `end`. Return the newest snapshot's offset, or else the log start `start`.
 
-    Writes snapshots at the base offsets in `keep_at` on the way.
+    Missing snapshots at the base offsets in `keep_at` are written during the replay.
     """
     offset = snapshots.load(producers, end, start)
     if offset < end:
@@ -164,7 +162,7 @@ def load_producers(
 
 
 def covering(segments: list[LogSegment], offset: int) -> list[LogSegment]:
-    """The segment with `offset`, and all later ones."""
+    """Return the segment that contains `offset`, and all later ones."""
     first = len(segments) - 1
     while first > 0 and segments[first].base_offset > offset:
         first -= 1
@@ -203,7 +201,7 @@ def check_txn_index(segments: list[LogSegment], place: int, snapshots: Snapshots
 
 
 def _matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
-    """Whether the batches at both offsets of an entry match it. Compaction may have left gaps there."""
+    """Return whether an entry matches the batches at its first and last offset. Compaction may have left gaps there."""
     producer_id, first, last, stable = aborted
     if not (0 <= first <= last and segment.base_offset <= last and 0 <= stable <= last + 1):
         return False

@@ -25,7 +25,7 @@ class CorruptSnapshot(Exception):
 
 
 def row(entry: ProducerStateEntry) -> tuple[int, ...]:
-    """The fields of a producer in the file, in order."""
+    """Return a producer's fields in file order."""
     return (
         entry.producer_id,
         entry.producer_epoch,
@@ -39,7 +39,7 @@ def row(entry: ProducerStateEntry) -> tuple[int, ...]:
 
 
 def encode(entries: Iterable[ProducerStateEntry]) -> bytes:
-    """The content of the file."""
+    """Encode producers as the content of a snapshot file."""
     rows = [_ENTRY.pack(*row(entry)) for entry in entries]
     checked = _COUNT.pack(len(rows)) + b"".join(rows)
     return _HEAD.pack(VERSION, records.crc32c(checked)) + checked

@@ -1,8 +1,8 @@
-"""The producers of one log: their epochs, the last five batches of each, and their open transactions.
+"""The producer state of one log: each producer's epoch, last five batches and open transaction.
 
-Built only from the batches of the log, or from snapshots to save reading, so that all replicas have the same state.
-`check` reads it, `append` changes it. Rules and error codes are those of Kafka's idempotent and transactional producers
-(KIP-98, KIP-360, KIP-890).
+The state is derived only from the log's batches (snapshots merely save reading them), so all replicas agree on it.
+`check` validates a batch against the state, and `append` updates the state. The rules and error codes are those of
+Kafka's idempotent and transactional producers (KIP-98, KIP-360, KIP-890).
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ STEPS_KEPT: Final = 512
 """How many batches above the high watermark can be undone without reading the log."""
 _STEPS_LOOKED_AT: Final = 64
 EPOCH_RISES_SINCE: Final = 2
-"""The transaction version in which each transaction of a producer has an epoch of its own (KIP-890)."""
+"""The first transaction version in which every transaction bumps the producer epoch (KIP-890)."""
 _EPOCH_MAX: Final = 32767
 _UNKNOWN: Final = (NO_PRODUCER_EPOCH, NO_SEQUENCE)
 
 _ENDS: Final = (records.CONTROL_ABORT, records.CONTROL_COMMIT)
 _MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
-"""A marker as all brokers write it, from the attributes on."""
+"""Unpacks a marker batch in the layout that all brokers write, from the attributes field on."""
 _MARKER_SIZE: Final = 78
 _FORM: Final = (b"\x20\0\0\0\x08\0\0", b"\x0c\0\0", 0)
-"""What is the same in each: lengths, time and offset of the record, versions of key and value, no headers."""
+"""The constant bytes of such a marker: lengths, timestamp and offset deltas, key and value versions, no headers."""
 
 
 class CompletedTxn(NamedTuple):
@@ -49,15 +49,15 @@ class CompletedTxn(NamedTuple):
 
 _new = tuple.__new__
 _Step = tuple[int, int, ProducerStateEntry | None]
-"""A change by one batch: its offset, its producer id, and the producer's previous entry."""
+"""The undo information for one batch: its offset, its producer id, and the producer's previous entry."""
 
 
 class Verification:
-    """Verifies that the coordinator knows a producer's transaction before its first batch is appended (KIP-890).
+    """The state of verifying a transaction with its coordinator before its first batch is appended (KIP-890).
 
-    Otherwise a delayed batch could open a transaction that is never ended. The code that asks the coordinator holds
-    this object and sets its result. A marker or a first batch removes it from the log, so that a later result has no
-    effect. `lowest_sequence` is the lowest sequence number in the producer's epoch so far.
+    Without verification, a delayed batch could open a transaction that never ends. The code that asks the coordinator
+    holds this object and sets its result. A marker or the first batch removes it from the log, so a late result has no
+    effect. `lowest_sequence` is the lowest sequence number seen so far in the producer's epoch.
     """
 
     __slots__ = ("begins_at_zero", "begun_ms", "lowest_sequence", "producer_epoch", "verified_epoch")
@@ -69,10 +69,10 @@ class Verification:
         self.begins_at_zero = begins_at_zero
         """Whether each transaction has a new epoch, and so begins with sequence number 0 (transaction version 2)."""
         self.verified_epoch: int | None = None
-        """The epoch whose transaction has the partition, as confirmed by the coordinator."""
+        """The producer epoch for which the coordinator has confirmed that the transaction includes this partition."""
 
     def add_batch(self, producer_epoch: int, sequence: int) -> None:
-        """Another batch of the producer needs the verification; requests may overtake each other."""
+        """Record another batch that waits for this verification. Requests may arrive out of order."""
         if producer_epoch > self.producer_epoch:
             self.producer_epoch, self.lowest_sequence = producer_epoch, sequence
         elif producer_epoch == self.producer_epoch:
@@ -80,9 +80,9 @@ class Verification:
 
 
 class ProducerState:
-    """All producers of one log, and the first offset that `read_committed` must not pass.
+    """All producers of one log, and its first unstable offset, like Kafka's ProducerStateManager.
 
-    Stores the changes by the last batches while these may be truncated: undoing them does not read the log.
+    It keeps undo steps for the latest uncommitted batches, so a truncation usually does not have to read the log.
     """
 
     __slots__ = (
@@ -114,15 +114,15 @@ class ProducerState:
         """Whether a transaction needs a `Verification` before its first batch, as on a broker."""
         self.verifications: dict[int, Verification] = {}
         self.high_watermark = 0
-        """Records below cannot be truncated, so no step is stored for them."""
+        """Records below this offset cannot be truncated, so their undo steps are dropped."""
         self._steps: deque[_Step] = deque()
         self._prune_at = _STEPS_LOOKED_AT
-        self._known_from = 0  # the lowest offset that the steps lead back to
+        self._known_from = 0  # the lowest offset that the undo steps can rewind to
 
     def check(
         self, producer_id: int, producer_epoch: int, first_sequence: int, last_sequence: int, is_transactional: bool
     ) -> BatchMetadata | None:
-        """Check a client's batch; returns the original batch if it is a duplicate, else None.
+        """Validate a client's batch. Return the original batch if this one is a duplicate, or else None.
 
         Raises KafkaError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, DUPLICATE_SEQUENCE_NUMBER,
         INVALID_TXN_STATE.
@@ -176,10 +176,10 @@ class ProducerState:
     def _follows_deleted(
         self, entry: ProducerStateEntry, producer_epoch: int, first_sequence: int, last_sequence: int
     ) -> bool:
-        """Return whether a batch is in order, although it does not follow `entry`: a control deleted those in between.
+        """Return whether a sequence gap after `entry` is explained by batches that `reset` or `restore` has deleted.
 
-        Raises DUPLICATE_SEQUENCE_NUMBER for the retry of a deleted batch that arrives after later batches. That batch
-        was stored once, before the control, and clients take this error as a success.
+        Raises DUPLICATE_SEQUENCE_NUMBER if the retry of a deleted batch arrives after later batches. That batch was
+        stored once before the deletion, and clients treat this error as a success.
         """
         is_from_snapshot = bool(entry.rows) and entry.last_offset < self.restored_offset
         if entry.producer_id not in self.former:
@@ -192,14 +192,14 @@ class ProducerState:
         return False
 
     def has_open_transaction(self, producer_id: int, producer_epoch: int) -> bool:
-        """Whether the producer has an open transaction with that epoch in this log."""
+        """Return whether the producer has an open transaction with this epoch in this log."""
         entry = self.producers.get(producer_id)
         return entry is not None and entry.producer_epoch == producer_epoch and entry.current_txn_first_offset != NO_TXN
 
     def begin_verification(
         self, producer_id: int, producer_epoch: int, sequence: int, now_ms: int, *, begins_at_zero: bool = False
     ) -> Verification | None:
-        """The verification for a transactional batch; None if its transaction is already open in this log."""
+        """Start or join the verification for a transactional batch. Return None if the transaction is already open."""
         if self.has_open_transaction(producer_id, producer_epoch):
             return None
         found = self.verifications.get(producer_id)
@@ -238,10 +238,10 @@ class ProducerState:
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, transaction_version: int = 0
     ) -> None:
-        """Check a coordinator's end-of-transaction marker. Raises KafkaError.
+        """Validate a coordinator's end-of-transaction marker. Raises KafkaError.
 
-        Since transaction version 2 the coordinator raises the epoch with each marker. One with the epoch of the open
-        transaction is a late retry of the marker before, unless the epoch is the highest possible one.
+        Since transaction version 2, every marker bumps the producer epoch. A marker with the open transaction's own
+        epoch is therefore a late retry of the previous marker, unless the epoch is already at its maximum.
         """
         entry = self.producers.get(producer_id)
         if entry is not None:
@@ -276,7 +276,7 @@ class ProducerState:
         timestamp: int,
         is_transactional: bool,
     ) -> None:
-        """Apply a data batch of a producer. It is in the log, so it is not checked."""
+        """Apply a producer's data batch. The batch is already in the log, so it is not validated."""
         entry = self.producers.get(producer_id)
         steps = self._steps
         steps.append((first_offset, producer_id, entry))
@@ -348,7 +348,7 @@ class ProducerState:
         return min(*self._ongoing.keys(), *self._unreplicated.keys(), 1 << 63)
 
     def last_stable_offset(self, high_watermark: int, log_start_offset: int) -> int:
-        """The high watermark, or where the oldest undecided transaction begins."""
+        """Return the first offset of the oldest undecided transaction, or else the high watermark."""
         self.high_watermark = high_watermark
         if self._ongoing or self._unreplicated:
             self.on_high_watermark(high_watermark)
@@ -358,12 +358,12 @@ class ProducerState:
         return high_watermark
 
     def last_stable_offset_after(self, completed: CompletedTxn) -> int:
-        """The last stable offset after that transaction's marker is replicated, for the aborted index."""
+        """Return the last stable offset once this transaction's marker is replicated, for the transaction index."""
         others = [first for first in self._ongoing if first != completed.first_offset]
         return min(others, default=completed.last_offset + 1)
 
     def on_high_watermark(self, high_watermark: int) -> None:
-        """Transactions with a marker below the high watermark do not limit reads any more."""
+        """Forget the transactions whose marker is below the high watermark, so that they no longer limit reads."""
         if self._unreplicated:
             for first, last in list(self._unreplicated.items()):
                 if last < high_watermark:
@@ -372,7 +372,10 @@ class ProducerState:
     def remove_expired(
         self, forget_before_ms: int, added_ms: Callable[[ProducerStateEntry], int] | None = None
     ) -> None:
-        """Forget expired producers, see `ProducerStateEntry.is_alive`. `added_ms`: by how much each one is older."""
+        """Forget expired producers (see `ProducerStateEntry.is_alive`).
+
+        `added_ms` returns an entry's artificial age.
+        """
         known = self.producers
         self.producers = {
             entry[0]: entry for entry in self.producers.values() if entry[3] > forget_before_ms or entry[4] != NO_TXN
@@ -392,15 +395,16 @@ class ProducerState:
         self._fill(entries, end_offset)
 
     def prune(self) -> None:
-        """Remove steps that cannot be needed any more, and the oldest if there are too many."""
+        """Drop the undo steps below the high watermark, and the oldest ones beyond STEPS_KEPT."""
         steps, high_watermark = self._steps, self.high_watermark
         while steps and (steps[0][0] < high_watermark or len(steps) > STEPS_KEPT):
             self._known_from = steps.popleft()[0] + 1
         self._prune_at = max(_STEPS_LOOKED_AT, min(2 * len(steps), STEPS_KEPT + _STEPS_LOOKED_AT))
 
     def go_back(self, offset: int, forget_before_ms: int) -> bool:
-        """Restore the state at the log end `offset`, without expired producers. False if the steps do not reach back so
-        far.
+        """Rewind the state to the log end `offset`, without expired producers.
+
+        Return False if too few steps are kept.
         """
         if offset < self._known_from:
             return False
@@ -434,7 +438,7 @@ class ProducerState:
         self.map_end_offset = self._known_from = end_offset
 
     def on_log_start_offset(self, log_start_offset: int) -> None:
-        """Transactions that ended below the log start offset do not limit reads any more."""
+        """Forget the transactions that ended below the log start offset, so that they no longer limit reads."""
         for first, last in list(self._unreplicated.items()):
             if last < log_start_offset:
                 del self._unreplicated[first]
@@ -449,14 +453,14 @@ class ProducerState:
 
 
 def aborted_txn(completed: CompletedTxn, last_stable_offset: int) -> AbortedTxn:
-    """The index entry of an aborted transaction."""
+    """Return the transaction index entry for an aborted transaction."""
     return AbortedTxn(completed.producer_id, completed.first_offset, completed.last_offset, last_stable_offset)
 
 
 def read_marker(batch: Buffer) -> tuple[bool, int] | None:
-    """(is abort, coordinator epoch) of a control batch that ends a transaction; None for other control batches.
+    """Return (is abort, coordinator epoch) of a transaction marker, or None for any other control batch.
 
-    Raises KafkaError or ProtocolError for an invalid one.
+    Raises KafkaError or ProtocolError for an invalid marker.
     """
     if len(batch) == _MARKER_SIZE:
         attributes, begin, kind, middle, epoch, end = _MARKER(batch, records.ATTRIBUTES_AT)

@@ -1,7 +1,7 @@
-"""The offset index and the time index of a segment: increasing pairs of numbers, held in memory as two arrays.
+"""A segment's offset index and time index: sorted pairs of numbers, held in memory as two arrays.
 
-The index of the active segment grows only in memory. Entries missing in its file (`unwritten`) are written at a roll
-and at the close. After a crash the index is rebuilt from its segment, as the file may not match what was synced.
+The active segment's indexes grow only in memory. The new entries (`unwritten`) are written on roll and close. After a
+crash an index is rebuilt from its segment, because the file may not match the synced data.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ class IndexEntries:
     """Bytes of an entry in the file."""
 
     def __init__(self, base_offset: int, data: bytes | None = None) -> None:
-        """`data` is the content of the file, with the zeros that Kafka preallocates at its end; None if there is no
-        file.
+        """Load an index from `data`, the file's content, or start an empty one if `data` is None.
+
+        `data` may end with the zeros that Kafka preallocates.
         """
         self.base_offset = base_offset
         self._dirty_from: int | None = 0 if data is None else None
@@ -88,9 +89,9 @@ class IndexEntries:
         self._dirty_from = 0
 
     def unwritten(self) -> tuple[int, bytes] | None:
-        """(position, bytes) to write to the file, and marks them as written; None if it is up to date.
+        """Return the (position, bytes) that the file lacks, or None, and mark them as written.
 
-        The file ends with these bytes.
+        The file must end after these bytes.
         """
         start = self._dirty_from
         if start is None:
@@ -100,7 +101,7 @@ class IndexEntries:
 
 
 def _used(data: bytes, size: int) -> int:
-    """The content without the zeros at its end. Only the first entry can be all zeros, as entries increase."""
+    """Return the length of `data` without its trailing zero entries. Only the first real entry can be all zeros."""
     count = len(data) // size
     if count < 2 or any(data[(count - 1) * size : count * size]):
         return count * size
@@ -130,25 +131,25 @@ class OffsetIndex(IndexEntries):
         self._append(offset - self.base_offset, position)
 
     def entries(self) -> list[tuple[int, int]]:
-        """(absolute offset, position) of every entry."""
+        """Return all entries as (absolute offset, position)."""
         return [(self.base_offset + n, position) for n, position in zip(self._keys, self._values, strict=True)]
 
     def lookup(self, offset: int) -> tuple[int, int]:
-        """The last entry (absolute offset, position) up to `offset`; (base offset, 0) if there is none."""
+        """Return the last entry (absolute offset, position) at or below `offset`, or else (base offset, 0)."""
         index = bisect_right(self._keys, offset - self.base_offset)
         if index == 0:
             return self.base_offset, 0
         return self.base_offset + self._keys[index - 1], self._values[index - 1]
 
     def floor_position(self, position: int) -> tuple[int, int]:
-        """The last entry (absolute offset, position) up to `position`; (base offset, 0) if there is none."""
+        """Return the last entry (absolute offset, position) at or before `position`, or else (base offset, 0)."""
         index = bisect_right(self._values, position)
         if index == 0:
             return self.base_offset, 0
         return self.base_offset + self._keys[index - 1], self._values[index - 1]
 
     def entry_from(self, position: int) -> tuple[int, int] | None:
-        """The first entry (absolute offset, position) from `position` on; None if there is none."""
+        """Return the first entry (absolute offset, position) at or after `position`, or None."""
         index = bisect_left(self._values, position)
         if index == 0 and self._values and self._values[0] == position:
             index = 1  # Kafka's search skips the first entry if it has exactly this position
@@ -189,15 +190,15 @@ class TimeIndex(IndexEntries):
             self._append(timestamp, offset - self.base_offset)
 
     def entries(self) -> list[tuple[int, int]]:
-        """(timestamp, absolute offset) of every entry."""
+        """Return all entries as (timestamp, absolute offset)."""
         return [(timestamp, self.base_offset + n) for timestamp, n in zip(self._keys, self._values, strict=True)]
 
     def last_entry(self) -> tuple[int, int]:
-        """(timestamp, absolute offset) of the last entry; (-1, base offset) if there is none."""
+        """Return the last entry (timestamp, absolute offset), or (-1, base offset) if the index is empty."""
         return self._at(len(self._keys) - 1)
 
     def lookup(self, timestamp: int) -> tuple[int, int]:
-        """The last entry (timestamp, absolute offset) up to `timestamp`; (-1, base offset) if there is none."""
+        """Return the last entry (timestamp, absolute offset) at or below `timestamp`, or else (-1, base offset)."""
         return self._at(bisect_right(self._keys, timestamp) - 1)
 
     def _at(self, position: int) -> tuple[int, int]:

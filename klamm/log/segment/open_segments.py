@@ -20,22 +20,26 @@ class OpenSegment(Protocol):
 
 
 class OpenSegments:
-    """The segments that are open for reads, in the order of opening. It does not keep them alive."""
+    """The segments that are open for reads, in the order of opening. They are held by weak references."""
 
     def __init__(self, limit: int = 0) -> None:
-        """`limit` 0 derives it from the process's limit of file descriptors when the first segment is opened; until
-        then that limit may be raised.
+        """Create an empty set. A `limit` of 0 is derived from the file descriptor limit when the first segment is
+        opened.
+
+        Until then the process can still raise its descriptor limit.
         """
         self.limit = limit
         self.may_map = True
-        """Whether views of mapped files may be lent. Not if the event loop copies the data that it sends: a page that
-        the disk cannot read would end the process.
+        """Whether reads may return views of mapped files.
+
+        False if the event loop copies the data that it sends, because touching a page that the disk cannot read would
+        kill the process.
         """
         self._of_thread = threading.local()
 
     @property
     def _held(self) -> dict[int, weakref.ref[OpenSegment]]:
-        """The segments of this thread. Another event loop, or another recovery thread, may be reading the others."""
+        """The segments opened by this thread. Other event loops or recovery threads may be reading their own."""
         held: dict[int, weakref.ref[OpenSegment]] | None = getattr(self._of_thread, "held", None)
         if held is None:
             held = self._of_thread.held = {}
@@ -45,7 +49,7 @@ class OpenSegments:
         return len(self._held)
 
     def add(self, segment: OpenSegment) -> None:
-        """A segment was opened or mapped, maybe again."""
+        """Record that a segment was opened or mapped, and close the oldest one if the limit is exceeded."""
         held = self._held
         self.limit = self.limit or _limit()
         held.pop(id(segment), None)
@@ -57,11 +61,12 @@ class OpenSegments:
 
 
 def _limit() -> int:
-    """A quarter of the process's file descriptors, with two for each segment; the others are for connections and
-    writes.
+    """Return how many segments fit into a quarter of the process's file descriptors, at two per segment.
+
+    The other descriptors are left for connections and writes.
     """
     return max(8, min(2048, SYSTEM.descriptor_limit() // 8))
 
 
 OPENED: Final = OpenSegments()
-"""One per process, as the limit of file descriptors applies to the process, with all the nodes in it."""
+"""The single instance, because all nodes in a process share its file descriptor limit."""

@@ -1,7 +1,7 @@
-"""One segment of a log: a `.log` file with its indexes, named after its first offset.
+"""One segment of a log: a `.log` file with its indexes, named after its base offset.
 
-Knows bytes and positions. The log decides what is appended, and when to roll. Indexes are loaded when first needed, and
-rebuilt from the batches if they are missing or wrong.
+A segment deals in bytes and positions. The log decides what to append and when to roll. Indexes are loaded on first
+use, and rebuilt from the batches if they are missing or wrong.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
 
 
 class ValidPart(NamedTuple):
-    """The valid part of a segment, from its start."""
+    """The valid prefix of a segment, as found by recovery, with its rebuilt indexes."""
 
     size: int
     next_offset: int
@@ -40,7 +40,7 @@ class ValidPart(NamedTuple):
     first_timestamp: int | None
     aborted: list[AbortedTxn]
     overflows: bool
-    """Whether it ends only because the next batch, which is valid, is too far from the base offset."""
+    """Whether the prefix ends only because the next batch, which is valid, is too far from the base offset."""
     first_offset: int | None
     """The offset of the first batch with a valid CRC, even if it does not belong in this segment."""
 
@@ -72,7 +72,7 @@ class LogSegment(SegmentFile):
         self.created_ms = created_ms
         self.is_index_full = False
         self.roll_jitter_ms = 0
-        """How much earlier than after `segment.ms` it is due."""
+        """How much earlier than `segment.ms` the segment rolls."""
         self._added_ms = 0
         self.index_interval_bytes = 4096
         self.index_bytes_max = 10_485_760
@@ -82,7 +82,7 @@ class LogSegment(SegmentFile):
         self.max_timestamp_offset = base_offset
         self._max_timestamp: int | None = None
         self._end: tuple[int, int, int] | None = None
-        """A size of the segment, and what `end` returns for it."""
+        """The cached result of `end`, preceded by the segment size for which it is valid."""
         self._offset_index: OffsetIndex | None = None
         self._time_index: TimeIndex | None = None
         self.txn_index = TxnIndex(disk, self.path_of(TXN_INDEX_SUFFIX))
@@ -91,7 +91,7 @@ class LogSegment(SegmentFile):
     def create(
         cls, disk: Disk, directory: str, base_offset: int, created_ms: int, preallocated_bytes: int = 0
     ) -> LogSegment:
-        """Create an empty segment and its `.log` file. Index files are written at a roll and at the close."""
+        """Create an empty segment and its `.log` file. The index files are written on roll or close."""
         segment = cls(disk, directory, base_offset, 0, created_ms)
         file = segment._file = disk.open(segment.path, create=True)
         if file.size():
@@ -106,7 +106,7 @@ class LogSegment(SegmentFile):
     # -- appending --
 
     def append(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Count a batch of `size` bytes, which gets the position `self.size`."""
+        """Add a batch of `size` bytes at position `self.size` to the size and the indexes. The caller writes it."""
         position = self.size
         if position == 0:
             self.rolling_timestamp = max_timestamp
@@ -138,18 +138,18 @@ class LogSegment(SegmentFile):
         self.index_bytes_max = config.segment_index_bytes
 
     def is_due(self, max_timestamp: int, now_ms: int, config: LogConfig) -> bool:
-        """Whether `segment.ms` (less jitter) has passed, by the records' time, or by the clock if they have none."""
+        """Return whether `segment.ms` minus jitter has passed, by record time, or by the clock without timestamps."""
         first = self.rolling_timestamp if self.rolling_timestamp is not None else self.first_timestamp
         waited_ms = max_timestamp - first if first >= 0 else now_ms - self.created_ms
         return waited_ms > config.max_segment_ms - self.roll_jitter_ms
 
     def set_added_age(self, added_ms: int) -> None:
-        """The first batch is so much older than its timestamp shows."""
+        """Set the artificial age of the first batch, which makes the segment roll earlier."""
         self.roll_jitter_ms += added_ms - self._added_ms
         self._added_ms = added_ms
 
     def seal(self) -> None:
-        """End the appends. Adds the last time index entry, like Kafka at a roll and at a close."""
+        """Close the segment for appends, and add the final time index entry, as Kafka does on roll and close."""
         if self._max_timestamp is not None:  # None if nothing was appended since the indexes were loaded
             self.time_index.maybe_append(self._max_timestamp, self.max_timestamp_offset)
         self.trim()
@@ -223,7 +223,7 @@ class LogSegment(SegmentFile):
             raise CorruptIndex(f"the time index ends with timestamp {timestamp}, which offset {offset} does not have")
 
     def _has_timestamp(self, timestamp: int, offset: int) -> bool:
-        """Whether the batch with `offset` has that max timestamp."""
+        """Return whether `timestamp` is the max timestamp of the batch that contains `offset`."""
         found = self.find(offset, self.size)
         if found is None:
             return False
@@ -232,7 +232,7 @@ class LogSegment(SegmentFile):
         return False
 
     def time_lookup(self, timestamp: int) -> int:
-        """The offset up to which no record has a higher timestamp. The index entry is checked against its batch."""
+        """Return the offset at which a search for `timestamp` starts. Rebuilds the index if its entry is wrong."""
         found, offset = self.time_index.lookup(timestamp)
         if found != NO_TIMESTAMP and not self._has_timestamp(found, offset):
             _logger.warning("%s: wrong time index; rebuilding its indexes", self.path)
@@ -241,9 +241,7 @@ class LogSegment(SegmentFile):
         return offset
 
     def upper_bound(self, position: int) -> int | None:
-        """An offset above all batches that start before `position`, from the index; None if it has no entry from there
-        on.
-        """
+        """Return an offset above all batches that start before `position`, or None if the index has no later entry."""
         while (entry := self.offset_index.entry_from(position)) is not None:
             if self._checked(*entry) == entry[1]:
                 return entry[0]
@@ -269,7 +267,7 @@ class LogSegment(SegmentFile):
         """Reduce the segment to its valid part: truncate the file, and rebuild the transaction index."""
         if part.size < self.file.size():
             self.file.truncate(part.size)
-            self.file.fsync()  # as in `truncate`
+            self.file.fsync()  # or a crash could restore the removed bytes
         self._view = self._end = None
         self._offset_index, self._time_index = part.offset_index, part.time_index
         self._max_timestamp, self.max_timestamp_offset = part.max_timestamp, part.max_timestamp_offset
@@ -280,9 +278,9 @@ class LogSegment(SegmentFile):
         self.txn_index.replace(part.aborted)
 
     def cut_tail(self, position: int) -> None:
-        """Remove what follows the last whole batch."""
+        """Truncate the file at `position`, the end of the last whole batch."""
         self.file.truncate(position)
-        self.file.fsync()  # as in `truncate`
+        self.file.fsync()  # or a crash could restore the removed bytes
         self.size = self.written_size = position
         self._view = self._end = None
 
@@ -311,7 +309,7 @@ class LogSegment(SegmentFile):
 
     @property
     def largest_timestamp(self) -> int:
-        """The start of `retention.ms`: the highest timestamp, or without one the time of the last write, as in Kafka.
+        """The time from which `retention.ms` counts: the max timestamp, or else the modification time, as in Kafka.
 
         Raises OSError.
         """
@@ -320,7 +318,7 @@ class LogSegment(SegmentFile):
         return self._disk.modified_ms(self.path) or self.created_ms
 
     def end(self) -> tuple[int, int]:
-        """(next offset, end in bytes) of the last whole batch, from the headers after the last index entry."""
+        """Return (next offset, end position) after the last whole batch, scanning from the last index entry."""
         index = self.offset_index
         if self._end is not None and self._end[0] == self.size:
             return self._end[1:]
@@ -330,7 +328,7 @@ class LogSegment(SegmentFile):
         return offset, end
 
     def next_offset(self) -> int:
-        """The next offset after the last whole batch; the base offset if there is none."""
+        """Return the offset after the last whole batch, or the base offset if the segment is empty."""
         return self.end()[0]
 
     @property
@@ -343,7 +341,7 @@ class LogSegment(SegmentFile):
         return self.rolling_timestamp
 
     def index_writes(self) -> Callable[[], None] | None:
-        """A job that updates and syncs the index files, for any thread. None if they are up to date."""
+        """Return a job that writes and syncs the index files on any thread, or None if they are up to date."""
         jobs: list[tuple[str, int, bytes]] = []
         if self._offset_index is not None and (rows := self._offset_index.unwritten()) is not None:
             jobs.append((self._stem + OFFSET_INDEX_SUFFIX, *rows))
@@ -352,17 +350,18 @@ class LogSegment(SegmentFile):
         return partial(_write_indexes, self._disk, self.path, jobs) if jobs else None
 
     def find(self, offset: int, end: int, *, is_read: bool = False) -> tuple[int, int, int] | None:
-        """`find_from` the position that the index has for `offset`."""
+        """Look up `offset` in the index, and search from there with `find_from`."""
         return self.find_from(self._checked(*self.offset_index.lookup(offset)), offset, end, is_read)
 
     def boundary(self, start: int, limit: int) -> int:
-        """The last batch boundary at or before `limit`, and at least `start`, which is a boundary too."""
+        """Return the last batch boundary between `start`, which is itself a boundary, and `limit`."""
         return self.boundary_from(max(start, self._checked(*self.offset_index.floor_position(limit))), limit)
 
     def _checked(self, offset: int, position: int) -> int:
-        """`position` of the index entry for `offset`, if a batch that ends with `offset` starts there.
+        """Verify an offset index entry against the segment, and return its position.
 
-        A wrong index would make reads return wrong bytes. It is rebuilt, and this search starts at position 0.
+        A wrong index would make reads return wrong bytes. If no batch that ends with `offset` starts at `position`, the
+        indexes are rebuilt and 0 is returned.
         """
         if position == 0:
             return 0
@@ -382,7 +381,7 @@ class LogSegment(SegmentFile):
     # -- files --
 
     def forget(self, offset: int, position: int) -> None:
-        """Exclude the batches from `position` on, which start at `offset`. No file changes."""
+        """Drop the batches from `position` on, which start at `offset`, from the in-memory state. No file changes."""
         self.size = position
         self.written_size = min(self.written_size, position)
         self.offset_index.truncate_to(offset)
@@ -401,7 +400,7 @@ class LogSegment(SegmentFile):
 
 
 def _write_indexes(disk: Disk, segment_path: str, jobs: list[tuple[str, int, bytes]]) -> None:
-    """On any thread: `jobs` has (path, position, data), copied from the segment before."""
+    """Write the (path, position, data) in `jobs` to the index files, and sync them. Safe on any thread."""
     for path, position, data in jobs:
         file = disk.open(path, create=True)
         try:

@@ -1,7 +1,7 @@
-"""The names of a segment's files, and its `.log` file: the descriptor, the mapping and the headers of its batches.
+"""A segment's file names, and access to its `.log` file: the descriptor, the mapping and the batch headers.
 
-Large reads are views of the mapped file, which only the kernel touches, and small ones are copies. A file is never
-shortened where a view of it may still be in use.
+Large reads return views of the mapped file, which only the kernel touches. Small reads return copies. A file is never
+truncated where a view of it may still be in use.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ SPAN: Final = struct.Struct(">qi4xb6xi")
 """base offset, batch length, magic, last offset delta: the fields for finding a batch."""
 _WINDOW_BYTES: Final = 8192
 _MAP_FROM_BYTES: Final = 65536
-"""Reads from this size on map the file: copying into fresh memory takes longer."""
+"""Reads of this size or more map the file, which is faster than copying into fresh memory."""
 MESSAGE_SIZE_MIN: Final = 26
 """The smallest batch: a message of version 0 without key and value."""
 
@@ -46,7 +46,7 @@ BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, 
 
 
 def file_stem(offset: int) -> str:
-    """The name of a segment's files without the suffix: its base offset with 20 digits."""
+    """Return the name of a segment's files without the suffix: its base offset with 20 digits."""
     return f"{offset:020d}"
 
 
@@ -77,7 +77,7 @@ class SegmentFile:
         self._view: memoryview | None = None
         """The mapped file, with its size at that time."""
         self._lent_end = 0
-        """The end of what reads got from `_view`."""
+        """The highest end position that reads have been given from `_view`."""
         self._lent_views: list[tuple[weakref.ref[object], int]] = []
         """Earlier mappings that reads may still use, each with the end of the part that was lent."""
 
@@ -86,7 +86,7 @@ class SegmentFile:
         return self._stem + LOG_SUFFIX
 
     def path_of(self, suffix: str) -> str:
-        """The path of the segment's file with that suffix."""
+        """Return the path of the segment's file with this suffix."""
         return self._stem + suffix
 
     @property
@@ -102,14 +102,14 @@ class SegmentFile:
     # -- reading --
 
     def peek(self, position: int, size: int) -> bytes:
-        """A copy of up to `size` bytes at `position`, for use in this process. Raises OSError."""
+        """Return a copy of up to `size` bytes at `position`, which this process may read. Raises OSError."""
         return self.file.pread(size, position)
 
     def lend(self, position: int, size: int) -> Buffer:
-        """`size` bytes at `position`, for sending: a view of the mapped file, or a copy if there are few.
+        """Return `size` bytes at `position` for sending: a view of the mapped file, or a copy for small reads.
 
-        Only the kernel may touch a view. A page that the disk cannot read makes `send` fail, but would end this process
-        if touched here. Raises OSError.
+        Only the kernel may touch a view. A page that the disk cannot read makes `send` fail, but would kill this
+        process if Python code touched it. Raises OSError.
         """
         if self._disk.is_memory:
             # A view of a file in memory copies all of it.
@@ -135,7 +135,7 @@ class SegmentFile:
         return view[position:end]
 
     def _drop_view(self) -> None:
-        """Map the file again for the next read. The kernel unmaps it when the last lent view is released."""
+        """Drop the mapping, so that the next read makes a new one. It is unmapped when its last view is released."""
         view, self._view = self._view, None
         if view is not None:
             self._lent_views = [lent for lent in self._lent_views if lent[0]() is not None]
@@ -145,12 +145,15 @@ class SegmentFile:
         self._lent_end = 0
 
     def is_lent_beyond(self, position: int) -> bool:
-        """Whether a view of the file beyond `position` may still be in use."""
+        """Return whether a view that reaches beyond `position` may still be in use."""
         self._drop_view()
         return any(mapping() is not None and end > position for mapping, end in self._lent_views)
 
     def headers(self, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
-        """(position, header) of the batches from `position`, a batch boundary, to `end`; stops at an incomplete one."""
+        """Yield (position, header) for the batches from the boundary `position` to `end`.
+
+        Stops at an incomplete one.
+        """
         window, start = b"", position
         unpack = HEADER.unpack_from
         while position + MESSAGE_SIZE_MIN <= end:
@@ -176,18 +179,18 @@ class SegmentFile:
             position += size
 
     def batch_size_at(self, position: int) -> int:
-        """The size of the batch at `position`."""
+        """Return the size of the batch at `position`."""
         return int(_INT32.unpack_from(self.peek(position, 12), 8)[0]) + 12
 
     def base_offset_at(self, position: int) -> int:
-        """The base offset of the batch at `position`."""
+        """Return the base offset of the batch at `position`."""
         return int(_INT64.unpack_from(self.peek(position, 8))[0])
 
     def find_from(self, position: int, offset: int, end: int, is_read: bool) -> tuple[int, int, int] | None:
-        """(position, size, base offset) of the first batch before `end` with `offset` or a later one, from `position`
-        on, a batch boundary.
+        """Scan from the batch boundary `position` to `end` for the first batch that ends at or after `offset`.
 
-        `is_read`: an invalid batch raises KafkaError (CORRUPT_MESSAGE), so that a consumer does not skip it.
+        Return its (position, size, base offset), or None. With `is_read`, an invalid batch raises KafkaError
+        (CORRUPT_MESSAGE), so that a consumer does not silently skip it.
         """
         unpack = SPAN.unpack_from
         while position < end:
@@ -213,7 +216,7 @@ class SegmentFile:
         return None
 
     def boundary_from(self, position: int, limit: int) -> int:
-        """The last batch boundary at or before `limit`, from `position` on, which is one too."""
+        """Scan from the batch boundary `position`, and return the last boundary at or before `limit`."""
         unpack = SPAN.unpack_from
         while True:
             window = self.peek(position, _WINDOW_BYTES)
@@ -237,16 +240,16 @@ class SegmentFile:
 
     def trim(self) -> None:
         if self.is_preallocated:
-            self._drop_view()  # it reaches beyond the new end; lent views do not
+            self._drop_view()  # the mapping reaches beyond the new end, but no lent view does
             self.file.truncate(self.size)
             self.is_preallocated = False
 
     def renames_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[tuple[str, str]]:
-        """The arguments of `rename_all` that add the suffix of deleted files. Mapped files stay readable."""
+        """Return the (source, target) pairs for `rename_all` that add `.deleted`. Mapped files stay readable."""
         return [(self._stem + suffix, self._stem + suffix + DELETED_SUFFIX) for suffix in suffixes]
 
     def close_and_unmap(self) -> None:
-        """Before a rename: a drive of Windows refuses it for an open file. Lent views still keep it open."""
+        """Close and unmap the file, so that Windows allows renaming it. Views in use still keep it open."""
         self._drop_view()
         self.close()
 
@@ -264,9 +267,9 @@ class SegmentFile:
 
 
 def rename_all(disk: Disk, renames: Iterable[tuple[str, str]]) -> list[str]:
-    """Rename files from (source, target), in this order. Returns the paths of deleted files. Raises OSError.
+    """Rename each (source, target) pair in order, and return the new `.deleted` paths. Raises OSError.
 
-    If a file is in use, the earlier renames are undone, and nothing has changed.
+    If a file is in use, the earlier renames are undone, so nothing has changed.
     """
     done: list[tuple[str, str]] = []
     for source, target in renames:
@@ -288,11 +291,11 @@ def _undo(disk: Disk, renames: list[tuple[str, str]]) -> None:
             disk.rename(target, source)
         disk.fsync_directory(renames[0][0].rpartition("/")[0])  # or a power cut could keep only the first renames
     except OSError as error:
-        # Not EBUSY: the files are as after a crash, and only the next start can go on with them.
+        # Do not report EBUSY: the files are in a crash-like state, which only the next startup can recover.
         raise OSError(errno.EIO, f"cannot undo a rename: {error.strerror}", error.filename) from error
 
 
 def _legacy_header(message: Buffer) -> BatchHeader:
-    """The header that corresponds to a message of version 0 or 1."""
+    """Return a batch header for a message in format 0 or 1."""
     header = next(batches(message))
     return header[:13]

@@ -36,16 +36,16 @@ class Segments:
         return self._segments[-1]
 
     def floor(self, offset: int) -> LogSegment:
-        """The segment with `offset` in its range; the first one for a lower offset."""
+        """Return the segment whose range contains `offset`, or the first segment for a lower offset."""
         return self._segments[max(0, bisect_right(self._base_offsets, offset) - 1)]
 
     def after(self, segment: LogSegment) -> LogSegment | None:
-        """The next segment, None after the active one."""
+        """Return the segment after `segment`, or None for the active segment."""
         index = bisect_right(self._base_offsets, segment.base_offset)
         return self._segments[index] if index < len(self._segments) else None
 
     def from_offset(self, offset: int) -> list[LogSegment]:
-        """The segment with `offset` in its range, and all later ones."""
+        """Return the segment whose range contains `offset`, and all later ones."""
         return self._segments[max(0, bisect_right(self._base_offsets, offset) - 1) :]
 
     def add(self, segment: LogSegment) -> None:

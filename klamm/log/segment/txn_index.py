@@ -1,7 +1,8 @@
-"""The aborted transactions of a segment (`.txnindex`), for `read_committed` consumers.
+"""A segment's index of aborted transactions (`.txnindex`), for `read_committed` consumers.
 
-Entries have 34 bytes: int16 version 0, int64 producer id, first offset, last offset (of the marker), last stable offset
-at that time. Only aborted transactions have one, in the segment of their marker; most segments have no such file.
+An entry has 34 bytes: the int16 version 0, then as int64 the producer id, first offset, last offset (the marker's) and
+last stable offset at that time. The entry is in the segment that holds the abort marker. Most segments have no such
+file.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class AbortedTxn(NamedTuple):
 
 
 def encode(entries: list[AbortedTxn]) -> bytes:
-    """The content of the file."""
+    """Encode entries as the content of a `.txnindex` file."""
     return b"".join(_ENTRY.pack(0, *aborted) for aborted in entries)
 
 
@@ -55,9 +56,7 @@ class TxnIndex:
         return self._entries
 
     def reader(self) -> Callable[[], list[AbortedTxn]]:
-        """A function that returns all entries, for another thread. It does not change the index, which may change
-        meanwhile.
-        """
+        """Return a function that another thread can call to get all entries. It never modifies this object."""
         known = self._entries
         return self._read if known is None else known.copy
 
@@ -88,13 +87,13 @@ class TxnIndex:
         return self._path
 
     def since(self, offset: int) -> Iterator[AbortedTxn]:
-        """The transactions whose markers are at `offset` or later, in their order."""
+        """Iterate over the transactions whose markers are at `offset` or later, in marker order."""
         entries = self.entries
         start = bisect_left(entries, offset, key=attrgetter("last_offset"))
         return map(entries.__getitem__, range(start, len(entries)))
 
     def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
-        """The aborted transactions that overlap [fetch_offset, upper_bound), and whether these are all."""
+        """Return the aborted transactions that overlap [fetch_offset, upper_bound), and whether the search can stop."""
         overlapping: list[AbortedTxn] = []
         if not self.entries:  # as in most segments
             return overlapping, False

@@ -1,4 +1,4 @@
-"""The commands `klamm log dump`, `verify` and `repair` work on files. The broker does not import them.
+"""The offline tools `klamm log dump`, `verify` and `repair`. The broker does not import them.
 
-Begin with `dump/batch_walk.py`, which all three read with.
+Begin with `dump/batch_walk.py`, the batch reader that all three use.
 """

@@ -1,4 +1,4 @@
-"""The active controller decides on commands, which produce records and responses.
+"""The controller's logic: each command reads the metadata image, and decides on records and a response.
 
-Begin with `requests.py`, the table of commands, and `controller.py`.
+Begin with `requests.py`, which maps requests to commands, and `controller.py`.
 """

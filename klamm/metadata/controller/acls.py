@@ -1,4 +1,4 @@
-"""CreateAcls and DeleteAcls: adds and removes access rules. Each rule, and each filter, has its own error."""
+"""CreateAcls and DeleteAcls. Each ACL and each filter gets its own error code."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _OPERATION_MAX: Final = 15
 _FILTERS_ONLY: Final = {ANY: "ANY", MATCH: "MATCH"}
 
 Rule = tuple[int, str, int, str, str, int, int]
-"""A rule without its id."""
+"""The fields of an ACL without its id, for detecting duplicates."""
 
 
 def rule_of(row: AccessControlEntryRecord) -> Rule:
@@ -49,7 +49,7 @@ class AclControl:
         self._known: tuple[Mapping[bytes, AccessControlEntryRecord], set[Rule]] | None = None
 
     def create(self, request: CreateAclsRequest) -> Work[Decision[CreateAclsResponse, Message]]:
-        """Add rules. One that exists already is not added again. Raises KafkaError for too many."""
+        """Create ACLs, skipping those that already exist. Raises KafkaError if there are too many."""
         known = yield from self._rules()
         added: dict[Rule, Message] = {}
         results, pace = [], Pace(_RULES_PER_STEP)
@@ -83,7 +83,7 @@ class AclControl:
         return Decision(CreateAclsResponse(results=results), list(added.values()))
 
     def delete(self, request: DeleteAclsRequest) -> Work[Decision[DeleteAclsResponse, Message]]:
-        """Remove the rules that match a filter. Raises KafkaError for too many."""
+        """Delete the ACLs that match any filter. Raises KafkaError if there are too many."""
         acls = self._state().acls
         removed: dict[bytes, Message] = {}
         results, pace = [], Pace(_RULES_PER_STEP)
@@ -113,7 +113,7 @@ class AclControl:
         return Decision(DeleteAclsResponse(filter_results=results), list(removed.values()))
 
     def _refused_range(self, host: str) -> tuple[int, str] | None:
-        """The error for a range of addresses that an ACL cannot have."""
+        """Return (error code, message) if a CIDR host pattern is invalid or unsupported, or else None."""
         from klamm.metadata.image.address_ranges import parse_range
 
         if not is_acl_address_range_supported(self._state().metadata_version):
@@ -126,7 +126,7 @@ class AclControl:
         return None
 
     def _rules(self) -> Work[set[Rule]]:
-        """All rules."""
+        """Return the set of existing ACLs, cached until they change."""
         acls = self._state().acls
         if self._known is None or self._known[0] is not acls:
             rules, pace = set(), Pace(_RULES_PER_STEP)
@@ -139,7 +139,7 @@ class AclControl:
 
 
 def _invalid(row: CreateAclsRequest.AclCreation) -> str | None:
-    """Why a rule cannot be created."""
+    """Return why an ACL is invalid, or None."""
     if row.resource_type == CLUSTER_TYPE and row.resource_name != CLUSTER_NAME:
         return f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
     if not row.resource_name:

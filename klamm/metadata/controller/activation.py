@@ -1,6 +1,6 @@
-"""The first records of a new active controller.
+"""The first records that a new active controller writes.
 
-These are the bootstrap records of an empty log, the end of an unfinished transaction, and the controller's
+These are the bootstrap records for an empty log, the abort of an unfinished transaction, and the controller's
 registration.
 """
 
@@ -35,11 +35,11 @@ ABORT_REASON = "Controller failover"
 def activate(
     image: MetadataImage, bootstrap: Sequence[Message], is_transaction_open: bool, min_insync_replicas: str
 ) -> Decision[None, Message]:
-    """`bootstrap` are the records of bootstrap.checkpoint. They are written once, in one transaction, so that none of
-    them take effect if the controller fails between two batches.
+    """Abort an unfinished metadata transaction, and bootstrap the log if it is empty.
 
-    Eligible leader replicas require a dynamic min.insync.replicas for the cluster: it gets the controller's static
-    value.
+    `bootstrap` has the records of bootstrap.checkpoint. They are written in one transaction, so none of them takes
+    effect if the controller fails between two batches. Eligible leader replicas require a cluster-wide dynamic
+    min.insync.replicas, which is set to the controller's static value.
     """
     records: list[Message] = []
     is_empty = not image.features
@@ -65,7 +65,7 @@ class ControllerRegistrations:
         self._state, self._node_id = state, node_id
 
     def register(self, registration: ControllerRegistration) -> Decision[None, Message]:
-        """Write a registration without comparing it: a controller that is registered sends no request."""
+        """Write a registration unconditionally, because a controller that is already registered sends no request."""
         return Decision(None, [registration.to_record()])
 
     def register_own(self, registration: ControllerRegistration) -> Decision[None, Message]:

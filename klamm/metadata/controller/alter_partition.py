@@ -30,7 +30,7 @@ UNKNOWN_EPOCH = -1
 
 
 class IsrControl:
-    """`current_broker` returns the broker with an id and epoch, or raises KafkaError STALE_BROKER_EPOCH."""
+    """Handles AlterPartition. `current_broker(id, epoch)` returns the broker, or raises STALE_BROKER_EPOCH."""
 
     def __init__(
         self,
@@ -43,10 +43,10 @@ class IsrControl:
         self._current_broker = current_broker
 
     def alter_partition(self, request: AlterPartitionRequest) -> Work[Decision[AlterPartitionResponse, Message]]:
-        """Each partition has its own error in the response. Raises KafkaError STALE_BROKER_EPOCH.
+        """Apply the proposed ISR changes, with an error code per partition. Raises KafkaError STALE_BROKER_EPOCH.
 
-        NOT_CONTROLLER: the leader has newer epochs, so this controller is probably no longer the active one.
-        NEW_LEADER_ELECTED: the change was made, and completed a reassignment that also moved the leadership.
+        NOT_CONTROLLER means that the leader has newer epochs, so this controller is probably no longer active.
+        NEW_LEADER_ELECTED means that the change was made, and completed a reassignment that moved the leadership.
         """
         self._current_broker(request.broker_id, request.broker_epoch)
         records: list[Message] = []
@@ -96,7 +96,7 @@ class IsrControl:
         )
 
     def _validate_members(self, members: Sequence[Member]) -> int:
-        """Each member must be registered, unfenced, not shutting down, and have the expected broker epoch (KIP-903)."""
+        """Return INELIGIBLE_REPLICA unless every ISR member is active and has the expected broker epoch (KIP-903)."""
         brokers = self._state().cluster.brokers
         for member in members:
             broker = brokers.get(member.broker_id)
@@ -116,7 +116,7 @@ def _members(requested: RequestedPartition) -> Sequence[Member]:
 def _validate(
     broker_id: int, partition: PartitionRegistration, requested: RequestedPartition, members: Sequence[Member]
 ) -> int:
-    """The error code if this broker must not make this change, otherwise NONE."""
+    """Return the error code for an ISR change that this broker may not make, or NONE."""
     if requested.leader_epoch > partition.leader_epoch or requested.partition_epoch > partition.partition_epoch:
         return errors.NOT_CONTROLLER
     if requested.leader_epoch < partition.leader_epoch:

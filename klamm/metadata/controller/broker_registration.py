@@ -1,4 +1,4 @@
-"""The checks of a broker's registration, and its record."""
+"""Validates a broker's registration, and builds its record."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ _RESERVED_DIRS = 100
 
 
 def check_registration(request: BrokerRegistrationRequest, image: MetadataImage) -> None:
-    """Raises KafkaError BROKER_ID_NOT_REGISTERED, INVALID_REGISTRATION, UNSUPPORTED_VERSION, in Kafka's order."""
+    """Validate a registration in Kafka's order, and log the reason for a refusal.
+
+    Raises KafkaError: BROKER_ID_NOT_REGISTERED, INVALID_REGISTRATION, UNSUPPORTED_VERSION.
+    """
     try:
         _check(request, image)
     except KafkaError as error:
@@ -39,7 +42,7 @@ def _check(request: BrokerRegistrationRequest, image: MetadataImage) -> None:
 
 
 def registration_record(request: BrokerRegistrationRequest, broker_epoch: int) -> RegisterBrokerRecord:
-    """The record of a new, fenced broker."""
+    """Build the record that registers a broker, which starts out fenced."""
     return RegisterBrokerRecord(
         broker_id=request.broker_id,
         incarnation_id=request.incarnation_id,
@@ -64,7 +67,7 @@ def registration_record(request: BrokerRegistrationRequest, broker_epoch: int) -
 
 
 def check_counts(*arrays: Sequence[object]) -> None:
-    """Raises KafkaError INVALID_REGISTRATION for too many listeners, features or directories."""
+    """Raise INVALID_REGISTRATION if there are too many listeners, features or directories."""
     if any(len(array) > _COUNT_MAX for array in arrays):
         raise _invalid(f"A node cannot register more than {_COUNT_MAX} listeners, features or directories")
 
@@ -85,9 +88,10 @@ def _check_directories(request: BrokerRegistrationRequest, image: MetadataImage)
 
 
 def _check_features(request: BrokerRegistrationRequest, image: MetadataImage) -> None:
-    """The broker must support every finalized level. Features that it does not name count as supported at 0 only.
+    """Check that the broker supports every finalized feature level.
 
-    Features unknown to the cluster are at level 0: a broker that requires a higher level is rejected.
+    A feature that the broker does not list is supported only at level 0. A feature unknown to the cluster is at level
+    0, so a broker that requires a higher level is rejected.
     """
     offered = {f.name: (f.min_supported_version, f.max_supported_version) for f in request.features}
     for name, (low, high) in offered.items():

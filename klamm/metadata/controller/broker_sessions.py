@@ -1,7 +1,8 @@
-"""Broker sessions and the metadata offsets of brokers: state of the active controller that is not in the log.
+"""The active controller's soft state about brokers, like Kafka's BrokerHeartbeatManager.
 
-It is lost when the leadership ends. A session is a timer of the driver, which every heartbeat restarts. This state also
-includes which brokers are shutting down, and the offset that the others must have read before such a broker may stop.
+This state is not in the log, and is lost when the leadership ends. It has each broker's session and metadata offset. A
+session is a driver timer that every heartbeat restarts. For a broker in controlled shutdown, it also has the offset
+that the other brokers must reach before that broker may stop.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class SessionKey(NamedTuple):
 
 
 class BrokerSessions:
-    """`expired(broker_id)` is the command that runs when a session expires."""
+    """Tracks the broker sessions. `expired(broker_id)` is the command that runs when a session expires."""
 
     def __init__(
         self,
@@ -45,7 +46,10 @@ class BrokerSessions:
         self._shutdown_offsets: dict[int, int] = {}
 
     def needs_session(self, broker_id: int) -> bool:
-        """All brokers except the one in this process while it is the only broker: it cannot fail on its own."""
+        """Return whether a broker needs a session.
+
+        A sole broker in this process does not: it cannot fail on its own.
+        """
         others = (other for other in self._state().cluster.brokers if other != broker_id)
         return broker_id != self._local_broker_id or next(others, None) is not None
 
@@ -64,7 +68,7 @@ class BrokerSessions:
         return timers
 
     def start_of_local(self) -> Timers:
-        """Start the session of the broker in this process, if it has none, because it is no longer the only broker."""
+        """Start a session for the broker in this process, if it has none, now that it is no longer the only broker."""
         local = self._local_broker_id
         broker = None if local is None else self._state().cluster.brokers.get(local)
         if broker is None or broker.fenced or self.has_session(broker.broker_id):
@@ -83,7 +87,7 @@ class BrokerSessions:
         return self._cancel(broker_id)
 
     def expire(self, broker_id: int) -> None:
-        """The session has expired."""
+        """Remove a session whose timer has fired."""
         self._sessions.discard(broker_id)
 
     def forget(self, broker_id: int) -> None:
@@ -97,11 +101,13 @@ class BrokerSessions:
         return broker_id in self._shutdown_offsets
 
     def begin_shutdown(self, broker_id: int, offset: int) -> None:
-        """`offset` is that of the last record that moves partitions away from the broker."""
+        """Record a controlled shutdown. `offset` is the last record that moves partitions away from the broker."""
         self._shutdown_offsets.setdefault(broker_id, offset)
 
     def others_have_read(self, broker_id: int) -> bool:
-        """Whether every active broker has read that this one leads no partitions (Kafka: controlledShutdownOffset)."""
+        """Return whether every active broker has read that this one leads nothing (Kafka's
+        controlledShutdownOffset).
+        """
         offset = self._shutdown_offsets[broker_id]
         return all(
             self._metadata_offsets.get(broker.broker_id, UNKNOWN_OFFSET) >= offset

@@ -1,7 +1,7 @@
-"""Brokers: registration, heartbeats, fencing, controlled shutdown and unregistration (KIP-631).
+"""The broker lifecycle: registration, heartbeats, fencing, controlled shutdown and unregistration (KIP-631).
 
-A broker is fenced when it registers, and is unfenced by a heartbeat once it has caught up. Before it shuts down, other
-brokers take over its partitions, and it may stop when all of them have read that.
+A broker is fenced when it registers, and a heartbeat unfences it once it has caught up. In a controlled shutdown, other
+brokers take over its partitions, and it may stop once all of them have read those changes.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ class _State(Enum):
 
 
 class BrokerControl:
-    """Decides on requests of and about brokers.
+    """Handles the requests from and about brokers.
 
-    `local_broker_id` is the broker in the process of the quorum's only voter, or None. It has no session while it is
-    the only broker. If the log still has it unfenced at the start, its process was killed.
+    `local_broker_id` is the broker that shares a process with the quorum's only voter, or None. That broker has no
+    session while it is the only broker. If the log still shows it as unfenced at startup, its process was killed.
     """
 
     def __init__(
@@ -69,15 +69,15 @@ class BrokerControl:
         self.directories = DirectoryControl(state, leadership, self.current_broker)
 
     def needs_session(self, broker_id: int) -> bool:
-        """Whether the broker is fenced if it stops sending heartbeats."""
+        """Return whether the broker gets fenced when it stops sending heartbeats."""
         return self._sessions.needs_session(broker_id)
 
     def register(self, request: BrokerRegistrationRequest) -> Decision[int, Message]:
-        """Returns the broker epoch. Raises KafkaError with Kafka's codes for an invalid registration.
+        """Register a broker. The response is its broker epoch. Raises KafkaError with Kafka's codes.
 
-        DUPLICATE_BROKER_REGISTRATION: the session of the previous incarnation has not expired. If the broker does not
-        send the epoch of its previous incarnation (`previous_broker_epoch`), it may have lost records and is removed
-        from every ISR and ELR.
+        DUPLICATE_BROKER_REGISTRATION means that the previous incarnation's session has not expired. A broker that does
+        not send its previous epoch (`previous_broker_epoch`) may have lost records, and is removed from every ISR and
+        ELR.
         """
         image = self._state()
         if request.cluster_id != self._cluster_id:
@@ -122,9 +122,9 @@ class BrokerControl:
         return Decision(response, records, self._sessions.end(broker.broker_id))
 
     def heartbeat(self, request: BrokerHeartbeatRequest) -> Decision[BrokerHeartbeatResponse, Message]:
-        """Move the broker one step towards the state that it requests.
+        """Handle a heartbeat by moving the broker one step towards the state that it requests.
 
-        It has caught up once it has read its own registration. Raises KafkaError STALE_BROKER_EPOCH.
+        A broker has caught up once it has read its own registration. Raises KafkaError STALE_BROKER_EPOCH.
         """
         broker = self.current_broker(request.broker_id, request.broker_epoch)
         is_caught_up = request.current_metadata_offset >= broker.broker_epoch
@@ -156,7 +156,7 @@ class BrokerControl:
         return Decision(response, records, timers)
 
     def fence(self, broker_id: int) -> list[Message]:
-        """Remove a broker from all ISRs and fence it."""
+        """Return the records that remove a broker from all ISRs and fence it."""
         self._sessions.forget(broker_id)
         broker = self._state().cluster.brokers[broker_id]
         return [*self._leadership.after_fencing(broker_id), _change(broker, fenced=FENCE)]
@@ -173,7 +173,7 @@ class BrokerControl:
         return Decision(None, self.fence(local.broker_id))
 
     def current_broker(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
-        """The broker if this is its current epoch. Raises KafkaError STALE_BROKER_EPOCH."""
+        """Return a broker's registration. Raises KafkaError STALE_BROKER_EPOCH unless `broker_epoch` is current."""
         broker = self._state().cluster.brokers.get(broker_id)
         if broker is None:
             raise KafkaError(errors.STALE_BROKER_EPOCH, f"No broker registration found for broker id {broker_id}")
@@ -185,7 +185,7 @@ class BrokerControl:
     def _states(
         self, broker: BrokerRegistration, request: BrokerHeartbeatRequest, is_caught_up: bool
     ) -> tuple[_State, _State]:
-        """The state of the broker before and after this heartbeat."""
+        """Return the broker's state before and after this heartbeat."""
         if self._sessions.is_shutting_down(broker.broker_id):
             may_stop = not self._has_leaderships(broker.broker_id) and self._sessions.others_have_read(broker.broker_id)
             return _State.CONTROLLED_SHUTDOWN, _State.SHUTDOWN_NOW if may_stop else _State.CONTROLLED_SHUTDOWN

@@ -1,6 +1,6 @@
-"""AlterClientQuotas: sets and removes client quotas (KIP-546, KIP-612 for addresses, KIP-599 for mutations).
+"""AlterClientQuotas: sets and removes client quotas (KIP-546, KIP-612 for IP addresses, KIP-599 for mutations).
 
-An entity is changed completely or not at all, independently of the others in the request.
+Each entity is changed atomically, and independently of the others in the request.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _HOST_NAME: Final = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(?:\.(?!-)[A-Za-z
 
 
 class ClientQuotaControl:
-    """Decides AlterClientQuotas."""
+    """Handles AlterClientQuotas."""
 
     def __init__(self, state: Callable[[], MetadataImage]) -> None:
         self._state = state
@@ -122,7 +122,7 @@ def _limits(entity: Entity) -> Mapping[str, float | None]:
 
 
 def _is_address(text: str) -> bool:
-    """Whether `text` is an address or a possible host name. Kafka resolves names, but this controller does no I/O."""
+    """Return whether `text` is an IP address or a plausible host name. Kafka resolves it, but commands do no I/O."""
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             socket.inet_pton(family, text)

@@ -1,7 +1,7 @@
-"""Runs the controller's commands one at a time. A long command is decided and written in steps of the event loop.
+"""Runs the controller's commands one at a time, and spreads a long command over several event loop iterations.
 
-The other commands wait until it has finished. Its records are written atomically: more than a few of them become a
-transaction of the metadata log (KIP-868).
+Other commands wait until a long one has finished. A command's records are always written atomically: more than
+RECORDS_PER_STEP become a metadata transaction (KIP-868).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]
-"""Returns its decision, or a generator that makes the decision in steps."""
+"""A command returns its decision, or a generator that computes the decision in steps."""
 
 RECORDS_PER_STEP: Final = 500
 _AGAIN_MS: Final = 10.0
@@ -30,12 +30,12 @@ _REASON_LENGTH_MAX: Final = 1000
 
 
 class Commands:
-    """Runs commands on the `driver` of the controller."""
+    """The queue that runs commands on the controller's `driver`."""
 
     def __init__(self, driver: Driver[Message], steps: Scheduler) -> None:
         self._driver, self._steps, self._clock = driver, steps, steps.clock
         self.times: deque[tuple[float, float]] = deque(maxlen=1000)
-        """How long the last commands have waited, and how long their first steps took, in milliseconds."""
+        """The (queue time, duration of the first step) of recent commands, in milliseconds."""
         self._is_running = self._is_draining = False
         self._waiting: deque[Callable[[], None]] = deque()
         """The commands that arrived while a long one was running."""
@@ -91,7 +91,7 @@ class Commands:
             self._drain()
 
     def _drain(self) -> None:
-        """Run the waiting commands, each as a step. If one of them is long, this continues after its end."""
+        """Run the waiting commands, one per step. Stops at a long command, whose end calls this again."""
         if not self._is_draining:
             self._is_draining = True
             self._steps.begin(self._run_waiting())
@@ -105,7 +105,7 @@ class Commands:
             self._is_draining = False
 
     def _write(self, records: Sequence[Message]) -> Work[None]:
-        """Append a transaction without its end."""
+        """Append the records in chunks as a transaction, which the caller ends. Aborts the transaction on error."""
         is_begun = False
         try:
             for part in in_parts([BeginTransactionRecord(name="Large change"), *records], RECORDS_PER_STEP):
@@ -126,7 +126,7 @@ class Commands:
         return self._driver.execute(lambda: decision)
 
     def _timed(self, timer: SetTimer) -> SetTimer:
-        """A timer whose command waits until no other commands are running or waiting."""
+        """Wrap a timer so that its command is postponed while other commands are running or waiting."""
 
         def command() -> Decision[Any, Message]:
             if self._is_busy:

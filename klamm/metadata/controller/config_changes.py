@@ -1,7 +1,7 @@
-"""One change to one config: the operations of IncrementalAlterConfigs, and the value that follows from them.
+"""The operations of IncrementalAlterConfigs on a single config key, and the values that result.
 
-The controller uses it for all resources, and a broker to check changes of its own settings before it forwards them.
-`ConfigRules` is the controller's view of the known config keys: the server implements it.
+The controller uses this for all resources. A broker uses it to validate changes to its own settings before forwarding
+them. `ConfigRules` is the controller's view of the known config keys, which the server implements.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
 CHANGES_MAX = 1024
-"""The most changes for one resource: many times the number of existing keys."""
+"""The most changes allowed for one resource, which is many times the number of existing keys."""
 SET, DELETE, APPEND, SUBTRACT = range(4)
 """Operations of IncrementalAlterConfigs (`config_operation`)."""
 OPERATION_NAMES = {APPEND: "APPEND", SUBTRACT: "SUBTRACT"}
@@ -40,17 +40,20 @@ class ConfigRules(Protocol):
         ...
 
     def is_list(self, resource_type: int, key: str) -> bool:
-        """Whether the key supports APPEND and SUBTRACT."""
+        """Return whether the key is a list, and so supports APPEND and SUBTRACT."""
         ...
 
     def default(self, resource_type: int, key: str) -> str | None:
-        """Kafka's own default."""
+        """Return Kafka's built-in default for the key."""
         ...
 
     def effective_topic_configs(
         self, configs: Mapping[str, str], node: Mapping[str, str], cluster: Mapping[str, str]
     ) -> Sequence[EffectiveConfig]:
-        """All configs of a topic with `configs`, sorted by name. `node` and `cluster` are dynamic broker configs."""
+        """Return all effective configs of a topic with the overrides `configs`, sorted by name.
+
+        `node` and `cluster` are the dynamic broker configs of this node and of the whole cluster.
+        """
         ...
 
 
@@ -70,13 +73,13 @@ class Failure(NamedTuple):
 
 
 def parse_node_id(name: str) -> int | None:
-    """The name of a broker resource as an int32; None if it is not one."""
+    """Parse a broker resource's name as an int32, or return None."""
     found = re.fullmatch(r"([+-]?)0*([0-9]{1,10})", name)
     return node_id if found and -(1 << 31) <= (node_id := int(found[1] + found[2])) < 1 << 31 else None
 
 
 def malformed(changes: Sequence[Alteration]) -> Failure | None:
-    """The error for duplicate keys, null values or unknown operations among the changes of one resource."""
+    """Return the error for too many changes, duplicate keys, null values or unknown operations, or None."""
     if len(changes) > CHANGES_MAX:
         return Failure(errors.INVALID_REQUEST, f"More than {CHANGES_MAX} config keys for one resource")
     if len({change.key for change in changes}) != len(changes):
@@ -92,9 +95,9 @@ def malformed(changes: Sequence[Alteration]) -> Failure | None:
 
 
 def value_after(rules: ConfigRules, resource_type: int, current: Mapping[str, str], change: Alteration) -> str | None:
-    """The value of a key after a change; None if it is deleted.
+    """Return a key's value after a change, or None if it is deleted.
 
-    Raises KafkaError (INVALID_CONFIG) for APPEND or SUBTRACT with a key that is not a list.
+    Raises KafkaError (INVALID_CONFIG) for APPEND or SUBTRACT on a key that is not a list.
     """
     key, operation, value = change
     if operation not in (APPEND, SUBTRACT):
@@ -107,7 +110,7 @@ def value_after(rules: ConfigRules, resource_type: int, current: Mapping[str, st
 
 
 def edited_list(before: str, operation: int, value: str) -> str:
-    """`before` after APPEND or SUBTRACT of the entries of `value`. New entries are added once."""
+    """Apply APPEND or SUBTRACT of `value` to the comma-separated list `before`. APPEND skips duplicates."""
     entries = [entry for entry in before.split(",") if entry]
     # Split as Java does: trailing empty strings are dropped, unless there is nothing else.
     changed = value.rstrip(",").split(",") if value.strip(",") or not value else []

@@ -61,7 +61,7 @@ _RESOURCE_TYPES = (TOPIC_RESOURCE, BROKER_RESOURCE, CLIENT_METRICS_RESOURCE, GRO
 
 
 class ConfigControl:
-    """Decides changes of single resources and whole requests."""
+    """Handles config changes, for whole requests and for single resources."""
 
     def __init__(self, state: Callable[[], MetadataImage], rules: ConfigRules) -> None:
         self._state = state
@@ -70,9 +70,10 @@ class ConfigControl:
     def incremental_alter(
         self, request: IncrementalAlterConfigsRequest, is_direct: bool = False
     ) -> Work[Decision[IncrementalAlterConfigsResponse, Message]]:
-        """KIP-339. A resource is changed completely or not at all. All records are written in one batch.
+        """Handle IncrementalAlterConfigs (KIP-339). Each resource is changed completely or not at all.
 
-        `is_direct`: a client has sent the request to the controller, so no broker has checked it.
+        All records are written in one batch. `is_direct` means that a client sent the request straight to the
+        controller, so no broker has validated it.
         """
         from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 
@@ -84,7 +85,7 @@ class ConfigControl:
     def legacy_alter(
         self, request: AlterConfigsRequest, is_direct: bool = False
     ) -> Work[Decision[AlterConfigsResponse, Message]]:
-        """The original AlterConfigs: keys that are not in the request are reset to their defaults."""
+        """Handle the legacy AlterConfigs, which resets all keys that are not in the request to their defaults."""
         from klamm.kproto.messages.alter_configs import AlterConfigsResponse
 
         row = AlterConfigsResponse.AlterConfigsResourceResponse
@@ -95,7 +96,7 @@ class ConfigControl:
     def _alter_resources(
         self, resources: Sequence[Any], response_row: Any, is_replacement: bool, is_direct: bool
     ) -> Work[tuple[list[Any], list[Message]]]:
-        """The rows of the response, and the records."""
+        """Apply the changes to each resource, and return (response rows, records)."""
         rows: list[Any] = []
         records: list[Message] = []
         duplicates = yield from _duplicates((r.resource_type, r.resource_name) for r in resources)
@@ -127,7 +128,7 @@ class ConfigControl:
         return rows, records
 
     def _unchecked_paths(self, resource: ConfigResource, changes: Sequence[Alteration]) -> Failure | None:
-        """Only a broker knows its log directories, so a controller can only remove entries of `cordoned.log.dirs`."""
+        """Refuse additions to `cordoned.log.dirs` that no broker has validated, as only it knows its directories."""
         current = self._state().config(*resource)
         for change in changes:
             if change.key == CORDONED_LOG_DIRS and is_cordoned_log_dirs_supported(self._state().metadata_version):
@@ -144,9 +145,9 @@ class ConfigControl:
         deleted: Sequence[str] = (),
         is_new: bool = False,
     ) -> Failure | None:
-        """Add the records of one resource to `records`, or return the error.
+        """Validate the changes to one resource and add their records to `records`, or return the error.
 
-        `deleted` are keys to reset that are not in `changes`. `is_new`: the same batch creates the topic.
+        `deleted` lists further keys to reset. `is_new` means that the same batch creates the topic.
         """
         current = self._state().config(*resource)
         altered: list[ConfigRecord] = []
@@ -193,7 +194,7 @@ class ConfigControl:
         return None if is_new else self._missing(*resource)
 
     def _missing(self, resource_type: int, name: str) -> Failure | None:
-        """The error if the topic does not exist or the node is not registered."""
+        """Return the error for a topic that does not exist or a node that is not registered, or None."""
         image = self._state()
         if resource_type == TOPIC_RESOURCE and name not in image.topics.by_name:
             return Failure(errors.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
@@ -204,7 +205,7 @@ class ConfigControl:
         return None
 
     def _forbidden_by_level(self, record: ConfigRecord) -> str | None:
-        """Why the feature levels of the cluster do not allow a change of a broker config."""
+        """Return why the cluster's feature levels forbid a broker config change, or None."""
         if record.name == MIN_INSYNC_REPLICAS and self._state().is_elr_enabled:
             # ELR needs one minimum for the whole cluster: it must be set, and no broker may have its own (KIP-966).
             if record.resource_name:
@@ -217,7 +218,7 @@ class ConfigControl:
         return None
 
     def _clear_elr(self, resource: ConfigResource, altered: Sequence[ConfigRecord]) -> list[Message]:
-        """With a new minimum the stored eligible leader replicas are no longer valid."""
+        """Return the records that clear the ELR, which a new min.insync.replicas invalidates."""
         if not self._state().is_elr_enabled:
             return []
         topic = resource[1] if resource[0] == TOPIC_RESOURCE else ""
@@ -244,7 +245,7 @@ def _duplicates(resources: Iterable[ConfigResource]) -> Work[set[ConfigResource]
 
 
 def _invalid_resource(resource: ConfigResource, is_direct: bool) -> Failure | None:
-    """Kafka's controllers have other words for these errors than its brokers."""
+    """Check the resource type and node id. Kafka's controllers and brokers word these errors differently."""
     resource_type, name = resource
     if resource_type not in _RESOURCE_TYPES:
         return Failure(errors.INVALID_REQUEST, f"Unknown resource type {resource_type}{'.' if is_direct else ''}")

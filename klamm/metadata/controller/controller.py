@@ -1,7 +1,8 @@
-"""The state machine of the active controller: its parts decide on the latest state, and records change it.
+"""The active controller's state machine: its parts (`topics`, `brokers`, ...) read the state and return records.
 
-The state is an image that includes appended batches before they are committed. Images are immutable, so uncommitted
-changes are undone by dropping the image. `seal` returns the image after each batch, to be published after the commit.
+The state is a metadata image that includes appended batches before they are committed. Images are immutable, so
+dropping the image undoes uncommitted changes. `seal` returns the image after each batch, to be published after the
+commit.
 """
 
 from __future__ import annotations
@@ -37,9 +38,10 @@ if TYPE_CHECKING:
 
 
 class ControllerSettings(NamedTuple):
-    """`static_configs` are the node's topic defaults for min.insync.replicas and unclean.leader.election.enable.
+    """The controller's static settings.
 
-    `local_broker_id`: the broker in this process if this node is the only voter of the quorum, otherwise None.
+    `static_configs` has the node's values of min.insync.replicas and unclean.leader.election.enable. `local_broker_id`
+    is the broker in this process if this node is the quorum's only voter, and None otherwise.
     """
 
     node_id: int
@@ -54,7 +56,7 @@ class ControllerSettings(NamedTuple):
 
 
 class Controller:
-    """A `Machine` for metadata records. `next_offset` returns the offset of the next appended record."""
+    """The `StateMachine` for metadata records. `next_offset()` returns the offset of the next appended record."""
 
     def __init__(
         self,
@@ -131,11 +133,11 @@ class Controller:
         return FeatureControl(self.state, own.node_id, own.static_configs, self._quorum, own.static_voters)
 
     def on_leadership(self) -> Timers:
-        """The timers of a new active controller: broker sessions and periodic elections."""
+        """Return the timers that a new active controller starts: broker sessions and periodic elections."""
         return [*self.brokers.on_leadership(), *self.elections.on_leadership()]
 
     def state(self) -> MetadataImage:
-        """The latest state, including uncommitted batches."""
+        """Return the latest metadata image, including uncommitted batches."""
         return self._image
 
     def apply(self, record: Message) -> None:
@@ -152,7 +154,10 @@ class Controller:
         self._delta.apply(record)
 
     def seal(self, offset: int, epoch: int) -> tuple[MetadataDelta, MetadataImage] | None:
-        """End the batch whose last record is at `offset`. Returns None without changes and within a transaction."""
+        """Finish the batch that ends at `offset`, and return its delta and the new image.
+
+        Returns None if nothing has changed or a transaction is open.
+        """
         if self._is_transaction_open:
             return None
         delta, self._delta = self._delta, None

@@ -1,6 +1,6 @@
 """Creates, renews and expires delegation tokens (KIP-48, KIP-373).
 
-The metadata contains no secrets: all nodes have the same secret key, from which the HMAC of a token follows.
+The metadata contains no secrets. All nodes share a secret key, from which they compute each token's HMAC.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _TIME_MAX: Final = (1 << 63) - 1
 
 
 class TokenSettings(NamedTuple):
-    """`delegation.token.*`. Without a secret key there are no tokens."""
+    """The `delegation.token.*` settings. Tokens are disabled without a secret key."""
 
     secret_key: str | None = None
     max_lifetime_ms: int = 604_800_000
@@ -36,7 +36,7 @@ class TokenSettings(NamedTuple):
 
 @cache
 def _hmac() -> ModuleType:
-    """Imported with the first token: it loads the digests of OpenSSL."""
+    """Import `hmac` on first use, because it loads OpenSSL's digests."""
     with importing():
         import hmac
 
@@ -44,22 +44,25 @@ def _hmac() -> ModuleType:
 
 
 def hmac_of(secret_key: str, token_id: str) -> bytes:
-    """What a client needs to authenticate with a token."""
+    """Return a token's HMAC, which clients use as the password."""
     return bytes(_hmac().digest(secret_key.encode(), token_id.encode(), "sha512"))
 
 
 class TokenControl:
-    """Principals are texts such as `User:alice`, times in ms since 1970. All methods but `sweep` raise KafkaError."""
+    """Handles delegation token requests. All methods except `sweep` may raise KafkaError.
+
+    Principals are strings such as `User:alice`, and times are in ms since the epoch.
+    """
 
     def __init__(self, state: Callable[[], MetadataImage], settings: TokenSettings, entropy: Entropy) -> None:
         self._state, self._settings, self._entropy = state, settings, entropy
         self._hmacs: dict[str, bytes] = {}
-        """By token id. Requests name a token by its HMAC."""
+        """Cached HMACs by token id, because requests identify a token by its HMAC."""
 
     def create(
         self, owner: str, requester: str, renewers: Iterable[str], max_lifetime_ms: int, now_ms: int
     ) -> Decision[DelegationTokenRecord, Message]:
-        """`max_lifetime_ms`: the longest possible one if it is not positive."""
+        """Create a token. A `max_lifetime_ms` of 0 or less means the configured maximum."""
         self._secret_key()
         limit_ms = self._settings.max_lifetime_ms
         lifetime_ms = min(max_lifetime_ms, limit_ms) if max_lifetime_ms > 0 else limit_ms
@@ -76,7 +79,10 @@ class TokenControl:
         return Decision(record, [record])
 
     def renew(self, token_hmac: bytes, principal: str, period_ms: int, now_ms: int) -> Decision[int, Message]:
-        """Let a token expire later. The response is the new time. A period that is not positive: the default one."""
+        """Extend a token by `period_ms`, or by the default if that is not positive.
+
+        Respond with the new expiry time.
+        """
         token = self._find(token_hmac)
         _check_current(token, now_ms)
         _check_renewer(token, principal)
@@ -84,7 +90,7 @@ class TokenControl:
         return _expiring(token, _later(now_ms, min(period_ms, limit_ms) if period_ms > 0 else limit_ms))
 
     def expire(self, token_hmac: bytes, principal: str, period_ms: int, now_ms: int) -> Decision[int, Message]:
-        """Let a token expire at another time, or at once if the period is negative. The response is that time."""
+        """Make a token expire after `period_ms`, or remove it if that is negative. Respond with the expiry time."""
         token = self._find(token_hmac)
         _check_renewer(token, principal)
         if period_ms < 0:
@@ -93,13 +99,13 @@ class TokenControl:
         return _expiring(token, _later(now_ms, period_ms))
 
     def sweep(self, now_ms: int) -> Sequence[Message]:
-        """The records that remove expired tokens."""
+        """Return the records that remove expired tokens."""
         tokens = self._state().delegation_tokens.values()
         return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if _is_expired(token, now_ms)]
 
     def _secret_key(self) -> str:
         secret_key = self._settings.secret_key
-        if not secret_key:  # an empty one would let everyone make tokens
+        if not secret_key:  # an empty key would let anyone forge tokens
             raise KafkaError(errors.DELEGATION_TOKEN_AUTH_DISABLED)
         if not is_delegation_token_supported(self._state().metadata_version):
             raise KafkaError(errors.UNSUPPORTED_VERSION)

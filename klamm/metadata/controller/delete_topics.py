@@ -1,4 +1,4 @@
-"""DeleteTopics: finds the requested topics by name and id, and the errors of the others."""
+"""DeleteTopics: resolves the requested names and ids to topics, and reports the ones that are invalid."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The log directories of replicas, as brokers report them, and failed directories (KIP-858).
+"""Tracks which log directory holds each replica, and handles failed directories (KIP-858).
 
-A replica in an offline directory cannot lead. Only its own broker reports where a replica is.
+A replica in an offline directory cannot lead. Only a replica's own broker reports its directory.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ CurrentBroker = Callable[[int, int], BrokerRegistration]
 
 
 class DirectoryControl:
-    """Decides AssignReplicasToDirs and the changes after the failure of a directory.
+    """Handles AssignReplicasToDirs and directory failures.
 
-    `current_broker` returns the broker with an id and epoch, or raises KafkaError STALE_BROKER_EPOCH.
+    `current_broker(id, epoch)` returns the broker, or raises KafkaError STALE_BROKER_EPOCH.
     """
 
     def __init__(
@@ -87,7 +87,10 @@ class DirectoryControl:
         return errors.NONE
 
     def offline(self, broker: BrokerRegistration, directories: Sequence[bytes]) -> list[Message]:
-        """The records for failed directories, which a broker reports in every heartbeat."""
+        """Return the records for newly failed directories.
+
+        A broker repeats its failed directories in every heartbeat.
+        """
         lost = [directory for directory in broker.log_dirs if directory in directories]
         if not lost:
             return []

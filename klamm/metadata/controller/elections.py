@@ -1,7 +1,7 @@
 """Leader elections on request (ElectLeaders) and by timer.
 
 The controller elects preferred leaders (the first replicas) every `leader.imbalance.check.interval.seconds`, and
-unclean leaders every five minutes where a topic allows it. The timers are those of the driver, which run commands.
+unclean leaders every five minutes where a topic allows it.
 """
 
 from __future__ import annotations
@@ -40,10 +40,11 @@ Elected = ElectedTopic.PartitionResult
 
 
 class ElectionSettings(NamedTuple):
-    """`balance_interval_ms`: leader.imbalance.check.interval.seconds; None when auto.leader.rebalance.enable is false.
+    """The intervals of the periodic elections.
 
-    `unclean_interval_ms`: Kafka's unclean.leader.election.interval.ms. leader.imbalance.per.broker.percentage has no
-    meaning for a KRaft controller.
+    `balance_interval_ms` is leader.imbalance.check.interval.seconds, or None if auto.leader.rebalance.enable is false.
+    `unclean_interval_ms` is Kafka's unclean.leader.election.interval.ms. A KRaft controller ignores
+    leader.imbalance.per.broker.percentage.
     """
 
     balance_interval_ms: float | None = 300_000.0
@@ -51,7 +52,7 @@ class ElectionSettings(NamedTuple):
 
 
 class ElectionControl:
-    """Decides ElectLeaders and the elections by timer."""
+    """Handles ElectLeaders and the periodic elections."""
 
     def __init__(self, state: Callable[[], MetadataImage], leadership: Leadership, settings: ElectionSettings) -> None:
         self._state = state
@@ -59,16 +60,17 @@ class ElectionControl:
         self._settings = settings
 
     def on_leadership(self) -> Sequence[SetTimer]:
-        """The timers of a new active controller."""
+        """Return the election timers for a new active controller."""
         timers = [SetTimer(_UNCLEAN_TIMER, self._settings.unclean_interval_ms, self.elect_unclean)]
         if self._settings.balance_interval_ms is not None:
             timers.append(SetTimer(_PREFERRED_TIMER, self._settings.balance_interval_ms, self.balance))
         return timers
 
     def elect_leaders(self, request: ElectLeadersRequest) -> Work[Decision[ElectLeadersResponse, Message]]:
-        """Each partition has its own error. A request for all partitions (null) omits those that need no election.
+        """Run the requested elections, with an error code per partition.
 
-        Raises KafkaError POLICY_VIOLATION for too many elections.
+        A request for all partitions (null) omits those that need no election from the response. Raises KafkaError
+        POLICY_VIOLATION for too many elections.
         """
         kind = request.election_type
         if kind not in _ELECTIONS:
@@ -154,7 +156,7 @@ def _result(partition_id: int, code: int, message: str | None = None) -> Elected
 
 
 def _unknown_election(request: ElectLeadersRequest) -> ElectLeadersResponse:
-    """The response for an unknown election type: the error is both at the top and in every partition."""
+    """Build the response for an unknown election type, with the error at the top level and in every partition."""
     message = f"Unknown election type {request.election_type}"
     rows = [
         ElectedTopic(

@@ -47,7 +47,9 @@ class _Update(NamedTuple):
 
 
 class FeatureControl:
-    """Decides updates. `static_voters` are the ids of `controller.quorum.voters`: all of them must be registered."""
+    """Handles UpdateFeatures. `static_voters` are the ids in `controller.quorum.voters`, which must all be
+    registered.
+    """
 
     def __init__(
         self,
@@ -104,7 +106,10 @@ class FeatureControl:
         return Decision(response, records)
 
     def elr_safety_records(self) -> list[Message]:
-        """ELR requires min.insync.replicas as a dynamic default of the cluster, without values of brokers (KIP-966)."""
+        """Return the records that make min.insync.replicas a cluster-wide dynamic default, as ELR requires (KIP-966).
+
+        Any per-broker values are removed.
+        """
         image = self._state()
         records: list[Message] = []
         if MIN_INSYNC_REPLICAS not in image.config(BROKER_RESOURCE, ""):

@@ -14,7 +14,7 @@ _CHARACTERS_MAX: Final = 16384
 
 
 def string_hash(text: str) -> int:
-    """Java's `String.hashCode` as an unsigned 32-bit number."""
+    """Return Java's `String.hashCode` as an unsigned 32-bit number."""
     code = 0
     data = text.encode("utf-16-be", "surrogatepass")
     for i in range(0, len(data), 2):
@@ -23,9 +23,9 @@ def string_hash(text: str) -> int:
 
 
 def in_hash_order(names: Iterable[str], capacity: int = DEFAULT_CAPACITY) -> list[str]:
-    """The distinct names in the order of a Java HashMap with this initial capacity.
+    """Return the distinct names in the iteration order of a Java HashMap with this initial capacity.
 
-    For more names than a valid request has, the original order is kept: computing the other one takes too long.
+    Input larger than any valid request keeps its original order, because hashing it would take too long.
     """
     distinct = list(dict.fromkeys(names))
     if sum(map(len, distinct)) > _CHARACTERS_MAX:

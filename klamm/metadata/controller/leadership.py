@@ -24,7 +24,7 @@ Selection = Callable[[PartitionRegistration], bool]
 def effective_topic_config(
     image: MetadataImage, topic: str, key: str, node_id: int, static_configs: Mapping[str, str]
 ) -> str | None:
-    """The value of the topic, else the controller's own dynamic value, the cluster default, or the static value."""
+    """Look up a config: the topic's value, else this node's dynamic value, the cluster default, or the static value."""
     for configs in (
         image.config(TOPIC_RESOURCE, topic),
         image.config(BROKER_RESOURCE, str(node_id)),
@@ -37,7 +37,7 @@ def effective_topic_config(
 
 
 class Leadership:
-    """Changes across all partitions. `node_id` and `static_configs` are those of the controller."""
+    """Computes partition changes across all topics. `node_id` and `static_configs` are the controller's own."""
 
     def __init__(self, state: Callable[[], MetadataImage], node_id: int, static_configs: Mapping[str, str]) -> None:
         self._state = state
@@ -53,7 +53,7 @@ class Leadership:
         return self._update(lambda partition: not partition.has_leader, add=broker_id)
 
     def after_unregistering(self, broker_id: int) -> list[PartitionChangeRecord]:
-        """Remove the broker from every ISR. It stays in ELRs, whose partitions only get a new election."""
+        """Remove the broker from every ISR. It stays in ELRs, and those partitions only get a new election."""
         return [
             *self.after_fencing(broker_id),
             *self._update(lambda partition: broker_id in partition.elr, remove=broker_id),
@@ -69,7 +69,7 @@ class Leadership:
     def after_lost_replicas(
         self, broker_id: int, topic_id: bytes, partition_ids: Sequence[int]
     ) -> list[PartitionChangeRecord]:
-        """Like `after_lost_directory`, for given partitions."""
+        """Remove the broker from the ISRs of the given partitions, whose replicas are in a failed directory."""
         topic = self._state().topics.by_id.get(topic_id)
         if topic is None:
             return []
@@ -80,10 +80,10 @@ class Leadership:
     def after_assignment(
         self, topic_id: bytes, partition_id: int, broker_id: int, directory: bytes
     ) -> PartitionChangeRecord | None:
-        """Store that the broker's replica is in `directory`. Returns None without a change.
+        """Return the record that puts the broker's replica in `directory`, or None if nothing changes.
 
-        With LOST_DIR the replica has no records, and leaves the ELR. In Kafka it stays there, and later leads with
-        an empty log, to which the others truncate theirs.
+        With LOST_DIR the replica has no records, so it leaves the ELR. Kafka keeps it there, where it can later lead
+        with an empty log and make the other replicas truncate theirs.
         """
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
@@ -104,7 +104,9 @@ class Leadership:
     def _heir(
         self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
     ) -> int | None:
-        """The replica for which a partition without a leader waits from now on, if the last leader has lost its log."""
+        """Choose the replica that a leaderless partition should wait for if its last leader has lost its
+        log, or None.
+        """
         last = partition.last_known_elr if rules.elr_enabled else partition.isr
         if partition.has_leader or len(last) != 1 or last[0] not in partition.replicas:
             return None
@@ -133,8 +135,9 @@ class Leadership:
     def rules_of(
         self, topic: TopicImage, remove: int | None = None, add: int | None = None, unclean: int | None = None
     ) -> Callable[[PartitionRegistration], ElectionRules]:
-        """The rules for partitions of one topic. `remove` and `unclean` must not lead; `add` may, even if still fenced.
+        """Return a function that gives the election rules for each partition of `topic`.
 
+        The brokers `remove` and `unclean` must not lead. The broker `add` may lead even if it is still fenced.
         Elections are unclean if the topic allows it (unclean.leader.election.enable).
         """
         image = self._state()
@@ -194,7 +197,7 @@ class Leadership:
 def select(
     image: MetadataImage, selected: Selection
 ) -> Iterator[tuple[TopicImage, list[tuple[int, PartitionRegistration]]]]:
-    """The topics with matching partitions, and the number and state of each of these partitions."""
+    """Yield each topic that has matching partitions, with their (partition number, state)."""
     for topic in image.topics.by_id.values():
         matching = [(number, partition) for number, partition in topic.partitions.items() if selected(partition)]
         if matching:

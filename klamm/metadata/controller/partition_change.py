@@ -1,7 +1,8 @@
-"""Computes the change of a partition: replicas, ISR, leader and eligible leader replicas (ELR, KIP-966).
+"""Computes a partition's change: replicas, ISR, leader and eligible leader replicas (ELR, KIP-966).
 
-A pure function of the partition, the target, and the live brokers. The record depends on the order of the steps, so it
-is the same as in Kafka: complete a reassignment, determine the ELR, elect a leader, then record the differences.
+This is a pure function of the partition, the target state and the live brokers, like Kafka's PartitionChangeBuilder.
+The result depends on the order of the steps, so that order is Kafka's: complete a reassignment, determine the ELR,
+elect a leader, then record the differences.
 """
 
 from __future__ import annotations
@@ -32,10 +33,11 @@ def _unassigned(broker_id: int) -> bytes:
 
 
 class ElectionRules(NamedTuple):
-    """The conditions of an election. `is_alive`: whether a broker can lead this partition now.
+    """The inputs of a leader election.
 
-    `min_insync_replicas` is at most the replication factor. `default_directory`: the directory of a broker's new
-    replica, as far as the controller knows it.
+    `is_alive(broker_id)` says whether a broker can lead this partition now. `min_insync_replicas` is at most the
+    replication factor. `default_directory(broker_id)` gives the directory of a new replica, as far as the controller
+    knows it.
     """
 
     is_alive: Callable[[int], bool]
@@ -46,10 +48,10 @@ class ElectionRules(NamedTuple):
 
 
 class Target(NamedTuple):
-    """The requested state of a partition. None means no change.
+    """The requested state of a partition. A field that is None stays unchanged.
 
-    `unclean_shutdown` is a broker that may have lost records: it is also removed from the ELR. `directories`: broker id
-    -> new directory of its replica.
+    `unclean_shutdown` is a broker that may have lost records, and is therefore also removed from the ELR. `directories`
+    maps broker ids to the new directories of their replicas.
     """
 
     isr: Sequence[int] | None = None
@@ -69,7 +71,7 @@ class _Elected(NamedTuple):
 def change_partition(
     partition: PartitionRegistration, topic_id: bytes, partition_id: int, rules: ElectionRules, target: Target
 ) -> PartitionChangeRecord | None:
-    """The record that changes the partition to `target` and elects a leader; None without a change.
+    """Return the record that moves the partition to `target` and elects a leader, or None if nothing changes.
 
     If the target's ISR completes a reassignment, the same record ends it.
     """

@@ -1,7 +1,7 @@
 """AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
 
-A reassignment begins by adding the new replicas. The ISR change with the last of them completes it, whatever the cause
-of that change. If no replica has to catch up, it completes at once.
+A reassignment starts by adding the new replicas. It completes with whichever ISR change brings the last of them in
+sync, or immediately if no replica has to catch up.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ Ongoing = OngoingTopic.OngoingPartitionReassignment
 
 
 class ReassignmentControl:
-    """Decides and lists reassignments."""
+    """Starts, cancels and lists reassignments."""
 
     def __init__(self, state: Callable[[], MetadataImage], leadership: Leadership) -> None:
         self._state = state
@@ -83,7 +83,7 @@ class ReassignmentControl:
     def list_ongoing(
         self, request: ListPartitionReassignmentsRequest
     ) -> Work[Decision[ListPartitionReassignmentsResponse, Message]]:
-        """The ongoing reassignments of the requested partitions (null topics: of all)."""
+        """List the ongoing reassignments of the requested partitions, or of all partitions if `topics` is null."""
         image = self._state()
         selected: list[tuple[TopicImage, Iterable[int]]] = []
         if request.topics is None:

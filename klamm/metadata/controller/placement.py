@@ -1,8 +1,8 @@
-"""Places new replicas: striped across racks and, within a rack, across brokers. A leader is never on a fenced broker.
+"""Places new replicas in stripes across racks and brokers, like Kafka's StripedReplicaPlacer.
 
-Every partition starts at the next rack, and every round over a rack at its next broker, so that leaders and pairs of
-replicas are spread evenly. The first rack and broker are random. `check_manual_assignment` checks the replicas that a
-user has chosen instead.
+Every partition starts at the next rack, and every round over a rack starts at its next broker, so that leaders and
+replica pairs are spread evenly. The first rack and broker are random. A leader is never placed on a fenced broker.
+`check_manual_assignment` validates replicas that a user has chosen instead.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class UsableBroker(NamedTuple):
 
 
 class _Stripe:
-    """The fenced or the unfenced brokers of one rack. Each round starts one broker after the start of the last one."""
+    """The fenced or the unfenced brokers of one rack. Each round starts one broker later than the previous round."""
 
     def __init__(self, brokers: list[int], randrange: Callable[[int], int]) -> None:
         self.brokers = sorted(brokers)
@@ -37,7 +37,7 @@ class _Stripe:
         self._used = 0
 
     def take(self, round_number: int) -> int | None:
-        """The next broker of this round, or None if all have been used."""
+        """Return the next broker of this round, or None if all have been used."""
         count = len(self.brokers)
         if not count:
             return None
@@ -66,9 +66,9 @@ class _Rack:
 def place(
     partitions: int, replication_factor: int, brokers: Iterable[UsableBroker], randrange: Callable[[int], int]
 ) -> Iterator[list[int]]:
-    """The replicas of each new partition, preferred leader first. Raises KafkaError INVALID_REPLICATION_FACTOR.
+    """Return the replica list of each new partition, preferred leader first.
 
-    `randrange(n)` returns a random number from [0, n).
+    `randrange(n)` returns a random number in [0, n). Raises KafkaError INVALID_REPLICATION_FACTOR.
     """
     usable = list(brokers)
     if replication_factor <= 0:
@@ -148,14 +148,13 @@ def misassigned(message: str) -> KafkaError:
 def check_manual_assignment(
     cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None = None
 ) -> None:
-    """Raises KafkaError INVALID_REPLICA_ASSIGNMENT unless `replicas` are distinct brokers that take new
-    replicas.
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `replicas` are distinct, registered brokers that are not cordoned.
 
-    `replication_factor`: the required number of replicas, that of the topic's other partitions.
+    If `replication_factor` is given, it is the required replica count, taken from the topic's other partitions.
     """
     if not replicas:
         raise misassigned("The manual partition assignment includes an empty replica list.")
-    ordered = sorted(replicas[:_REPLICAS_MAX])  # in a longer list, one of these is invalid or the number is wrong
+    ordered = sorted(replicas[:_REPLICAS_MAX])  # a longer list fails one of the checks anyway
     for at, broker_id in enumerate(ordered):
         broker = cluster.brokers.get(broker_id)
         if broker is None:

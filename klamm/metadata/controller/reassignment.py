@@ -22,7 +22,7 @@ class Reassignment(NamedTuple):
 
 
 class Reverted(NamedTuple):
-    """The partition after cancellation. `is_unclean`: the ISR would be empty, so it gets the first replica."""
+    """A partition after its reassignment is cancelled. If `is_unclean`, the ISR was empty and got the first replica."""
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -38,7 +38,7 @@ def reassign(current: Sequence[int], target: Sequence[int]) -> Reassignment:
 def completed(
     replicas: tuple[int, ...], removing: tuple[int, ...], adding: tuple[int, ...], isr: tuple[int, ...]
 ) -> tuple[tuple[int, ...], tuple[int, ...]] | None:
-    """The replicas and ISR if `isr` completes the reassignment; None if it does not, or if there is no reassignment.
+    """Return the final (replicas, ISR) if `isr` completes a reassignment, or else None.
 
     All added replicas must be in sync. If the number of replicas decreases, all remaining ones must be in sync.
     """
@@ -66,7 +66,7 @@ def revert(partition: PartitionRegistration) -> Reverted:
 
 
 def replication_factor(partition: PartitionRegistration) -> int:
-    """The number of replicas, except those that are being removed."""
+    """Return the number of replicas, not counting those that are being removed."""
     return len(set(partition.replicas) - set(partition.removing_replicas))
 
 

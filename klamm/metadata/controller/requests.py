@@ -1,6 +1,6 @@
-"""The table of requests to the controller, and the part of the controller that decides on each.
+"""Maps each controller API key to the function that handles it.
 
-If a whole request fails, KafkaError is raised; all other errors are in the response.
+A handler raises KafkaError if the whole request fails, and puts all other errors in the response.
 """
 
 from __future__ import annotations
@@ -91,4 +91,4 @@ DIRECT_DECISIONS: dict[int, Decide] = {
         request, is_direct=True
     ),
 }
-"""The same for requests that no broker has forwarded."""
+"""The handlers for requests that a client sent straight to the controller, without a broker's validation."""

@@ -1,4 +1,4 @@
-"""AlterUserScramCredentials: adds, changes and deletes SCRAM credentials (KIP-554). Each user has an own error."""
+"""AlterUserScramCredentials: adds, changes and deletes SCRAM credentials (KIP-554), with an error code per user."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class ScramControl:
     def alter(
         self, request: AlterUserScramCredentialsRequest
     ) -> Work[Decision[AlterUserScramCredentialsResponse, Message]]:
-        """A user that is named twice is not changed."""
+        """Apply the deletions and upsertions. A user that appears twice gets an error and is not changed."""
         records: dict[str, Message | KafkaError] = {}
         pace = Pace(_USERS_PER_STEP)
         rows: list[Deletion | Upsertion] = [*request.deletions, *request.upsertions]
@@ -72,7 +72,7 @@ def _credential(row: Upsertion) -> Message:
     if row.iterations > ITERATIONS_MAX:
         raise KafkaError(errors.UNACCEPTABLE_CREDENTIAL, "Too many iterations")
     if not row.salted_password:
-        raise KafkaError(errors.UNKNOWN_SERVER_ERROR, "")  # as Kafka, which has no message for it
+        raise KafkaError(errors.UNKNOWN_SERVER_ERROR, "")  # Kafka sends no message here either
     stored_key, server_key = keys_of(row.mechanism, bytes(row.salted_password))
     return UserScramCredentialRecord(
         name=row.name,

@@ -21,7 +21,7 @@ _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")
 
 
 def invalid_name_reason(name: str) -> str | None:
-    """Why the topic name is invalid, in Kafka's words; None if it is valid."""
+    """Return Kafka's message for an invalid topic name, or None if the name is valid."""
     if not name:
         return "Topic name is invalid: the empty string is not allowed"
     if name in (".", ".."):
@@ -41,12 +41,12 @@ def has_collision_chars(name: str) -> bool:
 
 
 def unify_collision_chars(name: str) -> str:
-    """The common form of colliding names."""
+    """Normalize a name so that colliding names become equal."""
     return name.replace(".", "_")
 
 
 class CaseCollisions:
-    """Finds names that differ only in case from those of topics, if a broker of the cluster cannot tell them apart."""
+    """Detects topic names that differ only in case, if any broker has a case-insensitive file system."""
 
     def __init__(self, image: MetadataImage) -> None:
         brokers = image.cluster.brokers.values()
@@ -59,7 +59,7 @@ class CaseCollisions:
             self._names[name.lower()] = name
 
     def reason(self, name: str) -> str | None:
-        """Why a topic cannot have that name; None if it can."""
+        """Return the error message if `name` collides with another topic, or else None."""
         other = self._names.get(name.lower(), name)
         if other == name:
             return None

@@ -1,7 +1,7 @@
-"""Creates and deletes topics, and adds partitions. Checks and records have Kafka's order.
+"""Creates and deletes topics, and adds partitions. Checks and records are in Kafka's order.
 
-All records of a request are written atomically: those of each topic, its configs and its partitions. Long decisions are
-made in steps.
+All records of a request are written atomically, for every topic with its configs and partitions. Large requests are
+processed in steps.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class TopicDefaults(NamedTuple):
 
 
 class TopicControl:
-    """Decides CreateTopics, CreatePartitions and DeleteTopics. `node_id` is the controller's own."""
+    """Handles CreateTopics, CreatePartitions and DeleteTopics. `node_id` is the controller's own."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class TopicControl:
         return Decision(response, [] if request.validate_only else records)
 
     def delete_topics(self, topic_ids: Iterable[bytes]) -> Decision[dict[bytes, int], Message]:
-        """Error code by topic id: NONE or UNKNOWN_TOPIC_ID."""
+        """Delete topics by id. The response maps each id to NONE or UNKNOWN_TOPIC_ID."""
         known = self._state().topics.by_id
         codes = {i: errors.NONE if i in known else errors.UNKNOWN_TOPIC_ID for i in topic_ids}
         return Decision(codes, [RemoveTopicRecord(topic_id=i) for i, code in codes.items() if code == errors.NONE])
@@ -144,7 +144,7 @@ class TopicControl:
             raise KafkaError(errors.POLICY_VIOLATION, "Excessively large number of partitions per request.")
 
     def _collisions(self, topics: Sequence[CreatableTopic]) -> Mapping[str, str]:
-        """Common form -> existing topic; empty if none of `topics` can collide."""
+        """Return the existing topics by normalized name, or an empty dict if none of `topics` can collide."""
         if not any(has_collision_chars(topic.name) for topic in topics):
             return {}
         names = self._state().topics.by_name
@@ -225,7 +225,7 @@ class TopicControl:
     def _validated_partition(
         self, replicas: Sequence[int], replication_factor: int | None, number: int
     ) -> PartitionRegistration:
-        """A partition on brokers chosen by the user. Raises KafkaError INVALID_REPLICA_ASSIGNMENT."""
+        """Build a partition from a manual assignment. Raises KafkaError INVALID_REPLICA_ASSIGNMENT."""
         check_manual_assignment(self._state().cluster, replicas, replication_factor)
         partition = self._partition(replicas)
         if partition is None:
@@ -272,7 +272,7 @@ class TopicControl:
         return partitions
 
     def _partition(self, replicas: Sequence[int]) -> PartitionRegistration | None:
-        """A new partition whose ISR consists of the replicas on active brokers; None if there are none."""
+        """Build a new partition whose ISR is its replicas on active brokers. Return None if there are none."""
         cluster = self._state().cluster
         isr = tuple(broker_id for broker_id in replicas if cluster.is_active(broker_id))
         if not isr:
@@ -323,7 +323,7 @@ class _ConfigDescriptions:
         self._known: dict[tuple[tuple[str, str], ...], list[Result.CreatableTopicConfigs]] = {}
 
     def configs(self, topic: CreatableTopic) -> list[Result.CreatableTopicConfigs]:
-        """The rows of the response. Must not be modified."""
+        """Return a topic's config rows for the response. The list is shared, and must not be modified."""
         own = {config.name: config.value or "" for config in topic.configs}
         key = tuple(sorted(own.items()))
         if key not in self._known:
@@ -341,7 +341,7 @@ class _ConfigDescriptions:
 
 
 def _count(names: Iterable[str]) -> Work[Counter[str]]:
-    """The number of occurrences of each name."""
+    """Count the occurrences of each name, in steps."""
     counts: Counter[str] = Counter()
     for part in in_parts(names, _NAMES_PER_STEP):
         if counts:

@@ -1,4 +1,4 @@
-"""Readers of the metadata get immutable images, and the deltas between them.
+"""The in-memory metadata: an immutable image for each offset, and the deltas between images.
 
 Begin with `image.py`.
 """

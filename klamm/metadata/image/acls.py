@@ -1,4 +1,4 @@
-"""Access rules (ACLs) and the filters of DescribeAcls and DeleteAcls."""
+"""The constants of ACLs, and the filter of DescribeAcls and DeleteAcls."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
 
 UNKNOWN: Final = 0
 ANY: Final = 1
-"""Of types, operations and permissions in filters."""
+"""In a filter, matches any resource type, pattern type, operation or permission."""
 MATCH: Final = 2
 LITERAL: Final = 3
 PREFIXED: Final = 4
 """Pattern types."""
 ALL: Final = 2
-"""The operation that stands for all."""
+"""The operation that includes all others."""
 DENY: Final = 2
 ALLOW: Final = 3
 WILDCARD: Final = "*"
@@ -25,7 +25,7 @@ WILDCARD: Final = "*"
 
 
 class AclFilter(NamedTuple):
-    """A name of None matches all."""
+    """Selects ACLs. A resource name, principal or host of None matches anything."""
 
     resource_type: int
     resource_name: str | None

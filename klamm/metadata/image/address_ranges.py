@@ -1,4 +1,4 @@
-"""Ranges of addresses as the hosts of ACLs, such as `10.0.0.0/8` and `2001:db8::/32`."""
+"""CIDR ranges as ACL hosts, such as `10.0.0.0/8` and `2001:db8::/32`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _IPV4: Final = re.compile(r"(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})/(\d{1,2})
 
 
 def parse_range(text: str) -> AddressRange:
-    """The forms that Kafka takes, which can have bits after the prefix. Raises ValueError with Kafka's reason."""
+    """Parse a CIDR range as Kafka does, which allows set host bits. Raises ValueError with Kafka's message."""
     if ":" in text:
         return _ipv6(text)
     match = _IPV4.fullmatch(text)
@@ -41,7 +41,7 @@ def _ipv6(text: str) -> IPv6Network:
 
 
 def is_in_range(host: str, addresses: AddressRange) -> bool:
-    """Whether the address of a client is one of `addresses`."""
+    """Return whether a client's IP address is in the range."""
     try:
         return ip_address(host) in addresses
     except ValueError:

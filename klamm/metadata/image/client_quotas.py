@@ -27,7 +27,7 @@ Filter = Mapping[str, tuple[int, str | None]]
 def describe(
     quotas: Mapping[QuotaEntity, Mapping[str, float]], request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    """The matching entities with all their quotas. Raises KafkaError for an invalid filter."""
+    """Return the matching entities with all their quotas. Raises KafkaError for an invalid filter."""
     from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasResponse
 
     conditions = _filter(request.components)

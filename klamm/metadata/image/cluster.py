@@ -25,7 +25,7 @@ class Endpoint(NamedTuple):
 
 
 class BrokerRegistration(NamedTuple):
-    """`broker_epoch` is the offset of the registration. `listeners` and `features` are by name."""
+    """A registered broker. `broker_epoch` is the registration's offset. `listeners` and `features` are by name."""
 
     broker_id: int
     broker_epoch: int
@@ -45,14 +45,14 @@ class BrokerRegistration(NamedTuple):
         return not self.fenced and not self.in_controlled_shutdown
 
     def default_directory(self) -> bytes:
-        """The directory of a new replica. The controller only knows it if there is a single directory."""
+        """Return the directory id for a new replica. The controller knows it only if the broker has one directory."""
         if not self.log_dirs:
             return MIGRATING_DIR
         return self.log_dirs[0] if len(self.log_dirs) == 1 else UNASSIGNED_DIR
 
     @property
     def is_cordoned(self) -> bool:
-        """Whether none of its log directories takes new replicas (KIP-1066)."""
+        """Whether all of the broker's log directories are cordoned, so that it takes no new replicas (KIP-1066)."""
         return bool(self.log_dirs) and set(self.log_dirs) <= set(self.cordoned_log_dirs or ())
 
     @property
@@ -62,13 +62,13 @@ class BrokerRegistration(NamedTuple):
         return not is_stopping and not self.is_cordoned
 
     def has_online_directory(self, directory: bytes) -> bool:
-        """Whether a replica in `directory` can be online. Reserved ids mean that it is unknown, and count as online."""
+        """Return whether a replica in `directory` can be online. An unassigned or migrating id counts as online."""
         if directory == LOST_DIR:
             return False
         return not self.log_dirs or directory in (UNASSIGNED_DIR, MIGRATING_DIR) or directory in self.log_dirs
 
     def merge(self, change: BrokerRegistrationChangeRecord) -> BrokerRegistration:
-        """The registration after `change`. Raises ProtocolError for the epoch of another incarnation."""
+        """Return the registration after `change`. Raises ProtocolError if the change is for another broker epoch."""
         if change.broker_epoch != self.broker_epoch:
             raise ProtocolError(
                 f"a record changes broker {self.broker_id} with epoch {change.broker_epoch}, but its epoch is "

@@ -9,7 +9,7 @@ _TABLES = ("scram_credentials", "acls", "delegation_tokens")
 
 
 def difference(before: MetadataImage, after: MetadataImage) -> MetadataDelta:
-    """The delta that changes `before` to an image equal to `after`. Publishers get it like any other delta."""
+    """Return the delta that turns `before` into an image equal to `after`. Publishers get it like any other delta."""
     delta = MetadataDelta(before)
     if after.features != before.features:
         delta.features = dict(after.features)

@@ -36,7 +36,7 @@ QuotaEntity = tuple[tuple[str, str | None], ...]
 
 
 class MetadataImage(NamedTuple):
-    """`offset` and `epoch` are those of the last record, -1 for the empty image. The tables must not be modified."""
+    """The cluster metadata up to the record at `offset` and `epoch`, both -1 if empty. Do not modify the mappings."""
 
     offset: int
     epoch: int
@@ -52,7 +52,7 @@ class MetadataImage(NamedTuple):
 
     @property
     def metadata_version(self) -> int:
-        """The finalized level; Kafka's lowest one if there is none yet."""
+        """The finalized metadata.version, or Kafka's lowest level if none is finalized yet."""
         return self.features.get(METADATA_VERSION, METADATA_VERSION_MIN)
 
     @property
@@ -61,7 +61,7 @@ class MetadataImage(NamedTuple):
         return self.features.get(ELR_VERSION, 0) > 0 and is_elr_supported(self.metadata_version)
 
     def config(self, resource_type: int, name: str) -> Mapping[str, str]:
-        """The dynamic configs of one resource; empty if there are none."""
+        """Return the dynamic configs of one resource, which may be empty."""
         return self.configs.get((resource_type, name), _NOTHING)
 
 
@@ -77,11 +77,11 @@ class MetadataDelta:
         self.topics: TopicsDelta | None = None
         self.features: dict[str, int] | None = None
         self.brokers: dict[int, BrokerRegistration | None] | None = None
-        """The changed brokers; None for an unregistered one."""
+        """The changed brokers by id. An unregistered broker maps to None."""
         self.controllers: dict[int, ControllerRegistration | None] | None = None
-        """The changed controllers; None for an unregistered one."""
+        """The changed controllers by id. An unregistered controller maps to None."""
         self.configs: dict[ConfigResource, dict[str, str]] | None = None
-        """All current configs of the resources with changes."""
+        """The complete new configs of each changed resource."""
         self.next_producer_id: int | None = None
         self.client_quotas: dict[QuotaEntity, dict[str, float]] | None = None
         self._tables: dict[str, dict[Any, Any]] = {}
@@ -113,7 +113,7 @@ class MetadataDelta:
         replay(self, record)
 
     def build(self, offset: int, epoch: int) -> MetadataImage:
-        """The image after the changes. The last one is at `offset`."""
+        """Return the image with the changes applied. `offset` and `epoch` are those of the last record."""
         image = self.image
         if self.is_empty:
             return image._replace(offset=offset, epoch=epoch)
@@ -229,7 +229,7 @@ class MetadataDelta:
         self._table("delegation_tokens").pop(record.token_id, None)
 
     def _nothing(self, record: Message) -> None:
-        """Records without state: no-ops, the start and end of transactions, and the former ZooKeeper migration."""
+        """Ignore a record without state: a no-op, a transaction marker, or the former ZooKeeper migration state."""
 
     # The changed parts, copied from the image on the first change.
 
@@ -276,7 +276,7 @@ class MetadataDelta:
 
 
 def _merged(before: Mapping[Any, Any], changed: Mapping[Any, Any]) -> dict[Any, Any]:
-    """`before` with the tables of `changed`. Resources without entries are removed."""
+    """Return `before` updated with `changed`, without the keys whose new table is empty."""
     after = {**before, **changed}
     for key, table in changed.items():
         if not table:

@@ -1,7 +1,7 @@
 """The state of one partition: an immutable value, merged from records.
 
-As in Kafka, every change increments the partition epoch, and every record with a leader the leader epoch, even if the
-leader is the same.
+As in Kafka, every change increments the partition epoch. Every change that names a leader increments the leader epoch,
+even if the leader stays the same.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ NO_LEADER = -1
 NO_LEADER_CHANGE = -2
 RECOVERED = 0
 RECOVERING = 1
-"""Leader recovery states (KIP-704): after an unclean election the leader is recovering until it reports the end."""
+"""Leader recovery states (KIP-704). After an unclean election, the leader is RECOVERING until it reports otherwise."""
 
 
 class PartitionRegistration(NamedTuple):
-    """`replicas` are broker ids, preferred leader first. `directories` are log directory ids in the same order."""
+    """A partition's state. `replicas` lists the preferred leader first, and `directories` has the same order."""
 
     replicas: tuple[int, ...]
     directories: tuple[bytes, ...]
@@ -39,11 +39,11 @@ class PartitionRegistration(NamedTuple):
         return self.leader >= 0
 
     def directory(self, broker_id: int) -> bytes:
-        """The directory id of that broker's replica. Raises ValueError if it has none."""
+        """Return the directory id of a broker's replica. Raises ValueError if the broker has no replica."""
         return self.directories[self.replicas.index(broker_id)]
 
     def merge(self, change: PartitionChangeRecord) -> PartitionRegistration:
-        """The partition after `change`."""
+        """Return the partition after `change`."""
         replicas = self.replicas if change.replicas is None else tuple(change.replicas)
         if change.directories is not None:
             directories = tuple(change.directories)
@@ -71,7 +71,7 @@ class PartitionRegistration(NamedTuple):
         )
 
     def to_record(self, topic_id: bytes, partition_id: int) -> PartitionRecord:
-        """The record that creates the partition in this state. As in Kafka, empty ELR fields are omitted."""
+        """Return the record that creates the partition in this state. As in Kafka, empty ELR fields are omitted."""
         return PartitionRecord(
             partition_id=partition_id,
             topic_id=topic_id,
@@ -90,7 +90,7 @@ class PartitionRegistration(NamedTuple):
 
 
 def from_record(record: PartitionRecord) -> PartitionRegistration:
-    """The partition that `record` creates. Without directories (metadata.version below 17) all are MIGRATING_DIR."""
+    """Return the partition that `record` creates. Before metadata.version 17, its directories are MIGRATING_DIR."""
     replicas = tuple(record.replicas)
     return PartitionRegistration(
         replicas,
@@ -108,6 +108,6 @@ def from_record(record: PartitionRecord) -> PartitionRegistration:
 
 
 def _shared(isr: Sequence[int], replicas: tuple[int, ...]) -> tuple[int, ...]:
-    """The ISR as a tuple. To save memory, it is the same object as `replicas` if they are equal, which is common."""
+    """Return the ISR as a tuple. To save memory, this is `replicas` itself in the common case that they are equal."""
     members = tuple(isr)
     return replicas if members == replicas else members

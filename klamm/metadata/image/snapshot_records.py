@@ -1,4 +1,4 @@
-"""The records of a snapshot of an image, in the same order as in Kafka."""
+"""Converts an image into the records of a snapshot, in Kafka's order."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from klamm.metadata.image.image import MetadataImage
 
 
 def image_records(image: MetadataImage) -> Iterator[Message]:
-    """metadata.version is first: it determines how the rest is read. Topics precede records that refer to them."""
+    """Yield the records that rebuild `image`.
+
+    metadata.version comes first, because it determines how the rest is read. Topics precede the records that refer to
+    them.
+    """
     levels = sorted(image.features.items(), key=lambda item: (item[0] != METADATA_VERSION, item[0]))
     for name, level in levels:
         yield m.FeatureLevelRecord(name=name, feature_level=level)

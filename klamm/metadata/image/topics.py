@@ -1,7 +1,7 @@
-"""Topics by name and by id.
+"""The topics of a metadata image, by name and by id.
 
-Copy on write for each topic: a change copies the partition table of the topic and the two outer tables, but not the
-partitions of other topics.
+Topics are copy-on-write: a change copies the topic's partition dict and the two outer dicts, but not the partitions of
+other topics.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ EMPTY_TOPICS = TopicsImage({}, {})
 
 
 class TopicIdPartition(NamedTuple):
-    """A partition of a topic with a certain id."""
+    """A partition, identified by topic name, topic id and partition number."""
 
     name: str
     topic_id: bytes
@@ -80,7 +80,7 @@ class TopicDelta:
         return self.image.topic_id
 
     def partition(self, partition_id: int) -> PartitionRegistration:
-        """The partition after the changes so far. Raises ProtocolError if it does not exist."""
+        """Return a partition's state after the changes so far. Raises ProtocolError if it does not exist."""
         partition = self.partition_changes.get(partition_id) or self.image.partitions.get(partition_id)
         if partition is None:
             raise ProtocolError(f"a record changes {self.name}-{partition_id}, which does not exist")
@@ -93,7 +93,7 @@ class TopicDelta:
 
 
 class TopicsDelta:
-    """`changed_topics`: new and changed topics by id. `deleted_topics`: their last images by id."""
+    """The changes to all topics. `changed_topics` has the new and changed ones, `deleted_topics` the last images."""
 
     def __init__(self, image: TopicsImage) -> None:
         self.image = image
@@ -140,7 +140,7 @@ class TopicsDelta:
         return TopicsImage(by_name, by_id)
 
     def local_changes(self, broker_id: int) -> LocalChanges:
-        """The replicas on `broker_id` that are deleted, or that have changed and are leaders or followers now."""
+        """Return the changed replicas on `broker_id`, grouped into deleted ones, leaders and followers."""
         changes = LocalChanges([], {}, {})
         for topic in self.deleted_topics.values():
             for partition_id, partition in topic.partitions.items():

@@ -1,4 +1,4 @@
-"""The nodes agree on the metadata log with KRaft. This package has the protocol, without I/O.
+"""The KRaft protocol, with which the nodes agree on the metadata log. This package does no I/O.
 
-Begin with `core.py`, which turns an input into effects; `replica.py` has the state that the roles share.
+Begin with `core.py`, which turns an input into effects. `replica.py` has the state that the roles share.
 """

@@ -1,4 +1,4 @@
-"""The pending requests, at most one per node, and the nodes that get no requests for a while after a failure.
+"""Tracks the pending Raft requests, at most one per node, and the retry backoff after failures.
 
 If a pending request is dropped, its response is ignored.
 """
@@ -36,8 +36,9 @@ class _Connection:
 
 
 class Connections:
-    """As in Kafka, a request times out after `request_timeout_ms`, and a failed one is repeated after
-    `retry_backoff_ms`.
+    """The request state for each node, like Kafka's RequestManager.
+
+    A request times out after `request_timeout_ms`, and a failed one is retried after `retry_backoff_ms`.
     """
 
     def __init__(self, bootstrap: Sequence[Node], request_timeout_ms: float, retry_backoff_ms: float) -> None:
@@ -54,14 +55,14 @@ class Connections:
         return self._next_request_id
 
     def source_of(self, request_id: int) -> Node | None:
-        """The receiver of a pending request; None if it is no longer pending."""
+        """Return the destination of a pending request, or None if the request is no longer pending."""
         for connection in self._connections.values():
             if connection.request_id == request_id and connection.failed_ms is None:
                 return connection.node
         return None
 
     def finish(self, request_id: int, is_success: bool, now_ms: float) -> None:
-        """The request has succeeded or failed."""
+        """Record the result of a request. A failure starts the node's retry backoff."""
         for node_id, connection in self._connections.items():
             if connection.request_id == request_id and connection.failed_ms is None:
                 if is_success:
@@ -81,7 +82,7 @@ class Connections:
         return connection is not None and connection.failed_ms is None and now_ms >= self._timeout_ms(connection)
 
     def backoff_until_ms(self, node_id: int, now_ms: float) -> float | None:
-        """When the node can get requests again; None if it can get them now."""
+        """Return when the node's retry backoff ends, or None if it is not backing off."""
         connection = self._connections.get(node_id)
         if connection is None or connection.failed_ms is None:
             return None
@@ -89,7 +90,7 @@ class Connections:
         return until_ms if now_ms < until_ms else None
 
     def is_ready(self, node_id: int, now_ms: float) -> bool:
-        """Whether the node can get a request."""
+        """Return whether a request can be sent to the node now."""
         connection = self._connections.get(node_id)
         if connection is None:
             return True
@@ -99,12 +100,12 @@ class Connections:
         return True
 
     def deadline_ms(self, node_id: int) -> float:
-        """When the request to that node times out; minus infinity without one."""
+        """Return when the request to the node times out, or minus infinity if there is none."""
         connection = self._connections.get(node_id)
         return -math.inf if connection is None else self._timeout_ms(connection)
 
     def in_flight_until_ms(self, now_ms: float) -> float | None:
-        """When the pending request to any node times out; None without one."""
+        """Return the timeout of a pending request to any node, or None if none is pending."""
         self._drop_expired(now_ms)
         for connection in self._connections.values():
             if connection.failed_ms is None:
@@ -112,9 +113,9 @@ class Connections:
         return None
 
     def ready_bootstrap(self, now_ms: float, entropy: Entropy, voters: Sequence[Node]) -> Node | None:
-        """A ready bootstrap server, or one of `voters` if none is ready; None while a request is pending.
+        """Pick a ready bootstrap server, or else one of `voters`. Return None while a request is pending.
 
-        Kafka uses only bootstrap servers. But a removed voter that lists only itself would not find the quorum then.
+        Kafka uses only the bootstrap servers, but then a removed voter that lists only itself never finds the quorum.
         """
         if self.in_flight_until_ms(now_ms) is not None:
             return None
@@ -125,7 +126,7 @@ class Connections:
         return None
 
     def bootstrap_deadline_ms(self, now_ms: float) -> float:
-        """When to call `ready_bootstrap` again."""
+        """Return when to call `ready_bootstrap` again."""
         until_ms = self.in_flight_until_ms(now_ms)
         if until_ms is not None:
             return until_ms

@@ -1,9 +1,9 @@
-"""The Raft core without I/O: an input goes in, a list of effects comes out.
+"""The Raft core without I/O: an input goes in, and a list of effects comes out.
 
-Effects are executed in their order, and synced where they say so: the durability of the log depends on it. Time and
-randomness are injected. The algorithm is KRaft's: followers pull (KIP-595), a PreVote precedes each election (KIP-996),
-and voters can change (KIP-853). A quorum of one elects itself at once, as in Kafka. The modules that only several
-voters need are imported when first used, as a single node has to start fast.
+The caller must execute the effects in order, and sync where they say so, because the log's durability depends on it.
+Time and randomness are injected. The algorithm is KRaft's: followers pull (KIP-595), a PreVote precedes each election
+(KIP-996), and voters can change (KIP-853). As in Kafka, a quorum of one elects itself immediately. Modules that only
+larger quorums need are imported on first use, to keep a single node's startup fast.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Raft(RaftReplica):
         return effects
 
     def _poll(self, now_ms: float) -> None:
-        """Do what is due. The leader of a quorum of one has no deadlines."""
+        """Run the current role's due actions. The leader of a quorum of one has no deadlines."""
         state = self.state
         is_idle = isinstance(state, Leader) and not (state.parked or state.change or state.is_resigning)
         if is_idle and self.is_only_voter and not self.is_shutting_down:

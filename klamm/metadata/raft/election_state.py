@@ -15,7 +15,7 @@ NO_NODE = -1
 
 
 class ElectionState(NamedTuple):
-    """`leader_id` is -1 if unknown, `voted_id` if there was no vote. `voted_directory_id` belongs to the vote."""
+    """The content of quorum-state. `leader_id` is -1 if the leader is unknown, and `voted_id` is -1 without a vote."""
 
     epoch: int
     leader_id: int = NO_NODE
@@ -28,7 +28,7 @@ class InvalidQuorumState(Exception):
 
 
 def encode(state: ElectionState, kraft_version: int, voter_ids: tuple[int, ...] = ()) -> bytes:
-    """The content of the file: version 0 with static voters and their ids, version 1 with dynamic voters."""
+    """Encode the file: version 0 with the static voters' ids, or version 1 for dynamic voters."""
     if kraft_version == 0:
         row: dict[str, object] = {
             "clusterId": "",
@@ -51,7 +51,7 @@ def encode(state: ElectionState, kraft_version: int, voter_ids: tuple[int, ...] 
 
 
 def decode(data: bytes, path: str = FILE) -> ElectionState:
-    """Raises InvalidQuorumState."""
+    """Parse the content of quorum-state. Raises InvalidQuorumState."""
     try:
         row = json.loads(data)
         if row["data_version"] not in (0, 1):

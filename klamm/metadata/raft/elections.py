@@ -1,4 +1,4 @@
-"""Elections: the first role after a start, and both sides of Vote, BeginQuorumEpoch and EndQuorumEpoch.
+"""Raft elections: the initial role at startup, and both sides of Vote, BeginQuorumEpoch and EndQuorumEpoch.
 
 A vote is on disk before it is sent. A PreVote changes no state (KIP-996).
 """
@@ -59,7 +59,7 @@ def start(raft: RaftReplica, now_ms: float) -> None:
 
 
 def handle_vote(raft: RaftReplica, request: VoteRequest, listener_name: str, now_ms: float) -> VoteResponse:
-    """The response to a Vote, with Kafka's order of checks."""
+    """Handle a Vote request, with the checks in Kafka's order."""
 
     def respond(error_code: int, is_granted: bool = False) -> VoteResponse:
         return VoteResponse(raft.hint(listener_name), is_granted, error_code)
@@ -81,7 +81,7 @@ def handle_vote(raft: RaftReplica, request: VoteRequest, listener_name: str, now
 
 
 def add_vote(raft: RaftReplica, candidate: ReplicaKey, now_ms: float) -> None:
-    """Store the vote. The election timer restarts: the candidate's chances are at least as good as this replica's."""
+    """Persist the vote and restart the election timer, since the candidate's log is at least as good as this one."""
     state, deadline_ms = raft.state, raft.election_deadline_ms(now_ms)
     if isinstance(state, Unattached):
         transitions.enter(raft, Unattached(state.epoch, state.leader_id, candidate, deadline_ms))
@@ -96,7 +96,7 @@ def voter_only_error(raft: RaftReplica, node_id: int, epoch: int) -> int:
 
 
 def is_addressed_to(raft: RaftReplica, voter: ReplicaKey | None) -> bool:
-    """Whether `voter`, the receiver that a request names, is this replica. The first versions name none."""
+    """Return whether `voter`, a request's intended receiver, is this replica. Old versions name no receiver."""
     if voter is None:
         return True
     return voter.node_id == raft.node_id and voter.directory_id in (raft.directory_id, bytes(16))
@@ -119,10 +119,10 @@ def handle_vote_response(raft: RaftReplica, source_id: int, response: VoteRespon
 
 
 def request_votes(raft: RaftReplica, state: Prospective | Candidate, now_ms: float) -> float:
-    """Request the missing votes while the election can be won. Returns the next deadline.
+    """Request the missing votes while the election can still be won. Returns the next deadline.
 
-    A vote holds for the whole epoch, also after a restart of the candidate. So all records that it names must be on
-    disk: a candidate that lost some of them could otherwise still win, without committed records.
+    Votes are requested only once the candidate's log is synced. A vote holds for the whole epoch, even if the candidate
+    restarts, so a candidate that lost unsynced records could otherwise win without having all committed ones.
     """
     deadline_ms = state.election_deadline_ms
     if state.votes.is_rejected or raft.synced_offset < raft.log.end_offset:
@@ -151,7 +151,7 @@ def handle_begin_quorum_epoch(
 def handle_end_quorum_epoch(
     raft: RaftReplica, request: EndQuorumEpochRequest, listener_name: str, now_ms: float
 ) -> EndQuorumEpochResponse:
-    """The leader resigns: the voter with the longest log becomes candidate at once, the others after longer waits."""
+    """Handle the leader's resignation. The voter with the longest log runs at once, and the others back off."""
     if error_code := _adopt_leader(raft, request, now_ms):
         return EndQuorumEpochResponse(raft.hint(listener_name), error_code)
     state = raft.state

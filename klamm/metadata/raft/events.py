@@ -50,7 +50,7 @@ class RaftError(Exception):
 
 
 class Started(NamedTuple):
-    """The log and quorum-state have been read. The first input."""
+    """The first input: the log and quorum-state have been read."""
 
 
 class Tick(NamedTuple):
@@ -58,10 +58,10 @@ class Tick(NamedTuple):
 
 
 class Synced(NamedTuple):
-    """Everything below `offset` is on this replica's disk.
+    """Input: everything below `offset` is on this replica's disk.
 
-    `truncations` is the core's counter when the sync began: the sync does not cover records appended after a later
-    truncation.
+    `truncations` is the core's truncation count when the sync began. The core ignores the sync if the log has been
+    truncated since.
     """
 
     offset: int
@@ -69,14 +69,14 @@ class Synced(NamedTuple):
 
 
 class Propose(NamedTuple):
-    """Append records of the state machine: a whole `batch` without offset and epoch."""
+    """Input: append the state machine's records. `batch` is a whole batch, whose offset and epoch are not set yet."""
 
     batch: bytes
     record_count: int
 
 
 class UpdateVoter(NamedTuple):
-    """This voter has other endpoints than the voter set says."""
+    """Input: a voter's endpoints differ from those in the voter set."""
 
     voter: Voter
 

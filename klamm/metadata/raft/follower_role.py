@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 
 def poll(raft: RaftReplica, state: Follower, now_ms: float) -> float:
-    """Do what is due. Returns the next deadline."""
+    """Run the follower's due actions, and return the next deadline."""
     is_voter = raft.is_voter
     if raft.is_shutting_down:
         return math.inf
@@ -130,9 +130,9 @@ def _fetch_request(raft: RaftReplica) -> FetchRequest:
 
 
 def _voter_update(raft: RaftReplica, state: Follower) -> RaftRequest | None:
-    """The request with which a voter corrects its entry in the voter set.
+    """Return the UpdateRaftVoter request that corrects this voter's entry in the voter set, or None if it is current.
 
-    With kraft.version 0 every voter sends it once: an upgrade writes the directory ids that the leader learns from it.
+    With kraft.version 0 every voter sends one, so that the leader knows all directory ids for an upgrade.
     """
     own = raft.own_voter
     is_due = raft.voters.needs_update(own) if raft.kraft_version > 0 else not state.has_updated_leader
@@ -140,7 +140,10 @@ def _voter_update(raft: RaftReplica, state: Follower) -> RaftRequest | None:
 
 
 def _membership_request(raft: RaftReplica) -> RaftRequest | None:
-    """`controller.quorum.auto.join.enable`: remove a former voter with the same id, then add this replica."""
+    """Return the next auto-join request: first remove an old voter with this node id, then add this replica.
+
+    Returns None unless `controller.quorum.auto.join.enable` is set.
+    """
     settings = raft.settings
     if not (settings.auto_join and settings.can_become_voter and raft.kraft_version > 0):
         return None
@@ -163,7 +166,7 @@ def handle_update_voter_response(raft: RaftReplica, response: UpdateRaftVoterRes
 
 
 def handle_membership_response(raft: RaftReplica, response: RaftResponse, now_ms: float) -> bool:
-    """Handle the response to this replica's own add or remove."""
+    """Handle the response to this replica's own AddRaftVoter or RemoveRaftVoter request."""
     accepted = {errors.NONE, errors.REQUEST_TIMED_OUT}
     if isinstance(response, AddRaftVoterResponse):
         accepted.add(errors.DUPLICATE_VOTER)
@@ -179,7 +182,10 @@ def handle_membership_response(raft: RaftReplica, response: RaftResponse, now_ms
 
 
 def handle_fetch_response(raft: RaftReplica, response: FetchResponse, now_ms: float) -> bool:
-    """Raises RaftError for a truncation below the high watermark."""
+    """Apply a Fetch response, and return whether it succeeded.
+
+    Raises RaftError for a truncation below the high watermark.
+    """
     is_success = transitions.handle_leader_hint(raft, response.error_code, response.leader, now_ms)
     if is_success is not None:
         return is_success
@@ -190,7 +196,7 @@ def handle_fetch_response(raft: RaftReplica, response: FetchResponse, now_ms: fl
     if response.diverging is not None:
         truncate(raft, response.diverging)
     elif response.snapshot_id is not None:
-        # Not compared with the log: it normally ends after the log's end.
+        # The snapshot id is not compared with the log, as it normally lies beyond the log end.
         state.fetching = (response.snapshot_id, 0)
     else:
         if not isinstance(response.records, Read):
@@ -221,7 +227,7 @@ def truncate(raft: RaftReplica, diverging: OffsetAndEpoch) -> None:
 
 
 def append(raft: RaftReplica, batches: tuple[FetchedBatch, ...]) -> None:
-    """Append the batches that continue the log. From the first one that does not, they are fetched again."""
+    """Append the batches that continue the log. Stop at the first that does not, so that it is fetched again."""
     appended = []
     for batch in batches:
         if batch.base_offset != raft.log.end_offset or not raft.log.last_epoch <= batch.epoch <= raft.epoch:
@@ -234,7 +240,7 @@ def append(raft: RaftReplica, batches: tuple[FetchedBatch, ...]) -> None:
 
 
 def advance(raft: RaftReplica, high_watermark: int) -> None:
-    """Commit up to the leader's high watermark, as far as the records are here."""
+    """Commit up to the leader's high watermark, but not beyond the local log end."""
     raft.commit(min(high_watermark, raft.log.end_offset))
 
 
@@ -250,7 +256,7 @@ def handle_fetch_snapshot_response(raft: RaftReplica, response: FetchSnapshotRes
     if not isinstance(state, Follower):
         return False
     if response.error_code == errors.SNAPSHOT_NOT_FOUND:
-        # The leader has a newer one, or its log suffices: the response to the next Fetch shows which.
+        # The leader has a newer snapshot, or its log suffices. The next Fetch response shows which.
         state.fetching = None
         _fetch_succeeded(raft, state, now_ms)
         return True

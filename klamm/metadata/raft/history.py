@@ -1,6 +1,7 @@
-"""The voter sets and kraft.version levels in the log. The last one is in force once it is appended (KIP-853).
+"""The history of voter sets and kraft.version levels in the log (KIP-853).
 
-It does not have to be committed. If it is truncated, the previous one is in force again.
+The latest entry takes effect as soon as it is appended, even before it is committed. If it is truncated, the previous
+entry applies again.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ BOOTSTRAP_OFFSET = -1
 
 
 class QuorumHistory:
-    """`static_voters` are those of `controller.quorum.voters`. They are in force while the log contains none."""
+    """The voter sets and kraft.version levels by offset. `static_voters` applies while the log has no voter set."""
 
     def __init__(self, static_voters: VoterSet | None = None) -> None:
         self.static_voters = VoterSet(()) if static_voters is None else static_voters
@@ -43,7 +44,7 @@ class QuorumHistory:
         return self._versions[-1][1] if self._versions else 0
 
     def was_voter(self, key: ReplicaKey, high_watermark: int) -> bool:
-        """Whether `key` was a voter before the last change, if that is not known to be committed."""
+        """Return whether `key` was a voter before the latest change, if that change is not known to be committed."""
         if len(self._voters) < 2 or self._voters[-1][0] < high_watermark:
             return False
         return self._voters[-2][1].is_voter(key)
@@ -67,7 +68,7 @@ class QuorumHistory:
         return changed
 
     def at(self, end_offset: int) -> tuple[int, VoterSet | None]:
-        """The kraft.version and voters for a snapshot that ends at `end_offset`. The voters may be None."""
+        """Return the (kraft.version, voters or None) for a snapshot that ends at `end_offset`."""
         version = next((value for offset, value in reversed(self._versions) if offset < end_offset), 0)
         return version, next((value for offset, value in reversed(self._voters) if offset < end_offset), None)
 
@@ -93,7 +94,7 @@ def _from(entries: list[tuple[int, T]], start_offset: int) -> list[tuple[int, T]
 
 
 def quorum_records(batch: records.Batch) -> list[Control]:
-    """The records of a control batch with voters or kraft.version. Raises ProtocolError."""
+    """Return the voter set and kraft.version records of a control batch. Raises ProtocolError."""
     control: list[Control] = []
     for record in records.iter_records(batch):
         kind = records.control_type(record.key)

@@ -1,6 +1,6 @@
-"""Passes an input that a quorum of one rarely gets to the function that handles it.
+"""Dispatches the inputs that a quorum of one rarely gets, such as requests and responses, to their handlers.
 
-A response is ignored if its request is no longer pending: it has timed out, or the role has changed since.
+A response is ignored if its request is no longer pending, because it has timed out or the role has changed.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def _handle_request(raft: RaftReplica, event: RequestReceived, now_ms: float) ->
 
 
 def _handle_response(raft: RaftReplica, source_id: int, event: ResponseReceived, now_ms: float) -> bool:
-    """Returns whether the request succeeded. If not, the node gets no requests during the retry backoff."""
+    """Dispatch a response, and return whether the request succeeded. A failure starts the node's retry backoff."""
     response = event.message
     if isinstance(response, m.FetchResponse):
         return follower_role.handle_fetch_response(raft, response, now_ms)

@@ -39,7 +39,7 @@ class Progress:
         return self.key.node_id == key.node_id and self.key.directory_id in (key.directory_id, bytes(16))
 
     def fetched(self, offset: int, leader_end_offset: int, now_ms: float) -> None:
-        """The replica has everything below `offset` on disk."""
+        """Record a fetch, which confirms that the replica has everything below `offset` on disk."""
         if offset >= leader_end_offset:
             self.last_caught_up_ms = max(self.last_caught_up_ms, now_ms)
         elif 0 < self.last_fetch_leader_end <= offset:
@@ -50,10 +50,10 @@ class Progress:
 
 
 class Leader(RoleState):
-    """`high_watermark` is -1 until this epoch has one.
+    """The state of the leader role. `high_watermark` is -1 until a record of this epoch is committed.
 
-    `static_voters`: with kraft.version 0, the voters as they describe themselves in UpdateRaftVoter. An upgrade to 1
-    writes them; then it is None.
+    With kraft.version 0, `static_voters` has the voters as they describe themselves in UpdateRaftVoter. An upgrade to
+    version 1 writes them to the log and sets the field to None.
     """
 
     __slots__ = (
@@ -98,7 +98,7 @@ class Leader(RoleState):
         return False
 
     def progress(self, key: ReplicaKey) -> Progress:
-        """The progress of a voter, or of an observer, which is added if it is new."""
+        """Return the progress of a voter or observer. An unknown replica is added as an observer."""
         voter = self.voters.get(key.node_id)
         if voter is not None and voter.matches(key):
             return voter
@@ -167,6 +167,6 @@ class Leader(RoleState):
         }
 
     def by_log_end(self) -> list[ReplicaKey]:
-        """The other voters, longest log first."""
+        """Return the other voters, longest log first."""
         ordered = sorted(self.voters.values(), key=lambda voter: (-voter.end_offset, voter.key))
         return [voter.key for voter in ordered if voter.key.node_id != self.node_id]

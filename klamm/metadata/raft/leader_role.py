@@ -35,7 +35,7 @@ _POSITION_MAX = 2**31 - 1
 
 
 def poll(raft: RaftReplica, leader: Leader, now_ms: float) -> float:
-    """Do what is due. Returns the next deadline."""
+    """Run the leader's due actions, and return the next deadline."""
     _complete_fetches(raft, leader, now_ms)
     voter_changes.complete(raft, leader, now_ms)
     # A single voter needs no contact to others.
@@ -79,7 +79,7 @@ def resign(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
 def handle_fetch(
     raft: RaftReplica, request_id: int, request: FetchRequest, listener_name: str, now_ms: float
 ) -> FetchResponse | None:
-    """The response, with Kafka's order of checks; None if the fetch has to wait."""
+    """Handle a Fetch, with the checks in Kafka's order. Return None if the fetch is parked to wait for data."""
     if (
         request.max_wait_ms < 0
         or request.fetch_offset < 0
@@ -108,7 +108,7 @@ def _complete_fetches(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
     """Respond to parked fetches with new records, a new high watermark, or an expired deadline."""
     while due := [fetch for fetch in leader.parked if _has_news(raft, leader, fetch)]:
         leader.parked = [fetch for fetch in leader.parked if fetch not in due]
-        for fetch in due:  # counts its position again, which may commit more
+        for fetch in due:  # this records its position again, which may commit more
             response = _fetch(raft, fetch.request, fetch.listener_name, now_ms)
             raft.effects.append(SendResponse(fetch.request_id, response))
     expired = [fetch for fetch in leader.parked if now_ms >= fetch.deadline_ms]
@@ -129,7 +129,7 @@ def _has_news(raft: RaftReplica, leader: Leader, fetch: ParkedFetch) -> bool:
 
 
 def _fetch(raft: RaftReplica, request: FetchRequest, listener_name: str, now_ms: float) -> FetchResponse:
-    """The response without waiting. A position that is in the log counts as that replica's progress."""
+    """Build a Fetch response without waiting. A valid fetch offset counts as the replica's progress."""
     if error_code := raft.leader_only_error(request.epoch):
         return _error_response(raft, error_code, listener_name)
     leader, log = raft.leader(), raft.log
@@ -175,7 +175,7 @@ def _error_response(raft: RaftReplica, error_code: int, listener_name: str) -> F
 def handle_fetch_snapshot(
     raft: RaftReplica, request: FetchSnapshotRequest, listener_name: str, now_ms: float
 ) -> FetchSnapshotResponse:
-    """The response, with Kafka's order of checks."""
+    """Handle a FetchSnapshot request, with the checks in Kafka's order."""
     hint = raft.hint(listener_name)
     if error_code := raft.leader_only_error(request.epoch):
         return FetchSnapshotResponse(hint, error_code)

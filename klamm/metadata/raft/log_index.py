@@ -35,7 +35,7 @@ NEEDS_SNAPSHOT: Final = 2
 
 
 class LogIndex:
-    """`epochs`: (epoch, start offset), oldest first; `snapshots`: size in bytes by id."""
+    """The metadata log's offsets. `epochs` lists (epoch, start offset), and `snapshots` maps ids to sizes in bytes."""
 
     def __init__(
         self,
@@ -70,12 +70,12 @@ class LogIndex:
         return OffsetAndEpoch(self.end_offset, self.last_epoch)
 
     def append(self, epoch: int, next_offset: int) -> None:
-        """Records of `epoch` are appended, up to `next_offset`."""
+        """Extend the log to `next_offset` with records of `epoch`."""
         self.epochs.assign(epoch, self.end_offset)
         self.end_offset = next_offset
 
     def end_offset_for_epoch(self, epoch: int) -> OffsetAndEpoch:
-        """The largest known epoch that is at most `epoch`, and its end offset."""
+        """Return the largest known epoch up to `epoch`, with its end offset."""
         known_epoch, offset = self.epochs.end_offset_for(epoch, self.end_offset)
         if known_epoch < 0:
             return self.end
@@ -108,7 +108,7 @@ class LogIndex:
         return VALID, OffsetAndEpoch(offset, epoch)
 
     def truncation_offset(self, diverging: OffsetAndEpoch) -> int:
-        """Where to truncate if epoch `diverging.epoch` ends at `diverging.offset` in the leader's log."""
+        """Return the offset to truncate to, given that `diverging.epoch` ends at `diverging.offset` on the leader."""
         if diverging.epoch == 0:
             return min(diverging.offset, self.end_offset)
         known = self.end_offset_for_epoch(diverging.epoch)
@@ -126,7 +126,7 @@ class LogIndex:
         self.snapshots = {key: size for key, size in self.snapshots.items() if key.order >= snapshot.order}
 
     def move_start(self, offset: int) -> None:
-        """The segments below `offset` and the snapshots before it were deleted."""
+        """Raise the log start to `offset`, after the segments and snapshots before it were deleted."""
         self.start_offset = max(self.start_offset, offset)
         self.epochs.truncate_from_start(self.start_offset)
         self.snapshots = {key: size for key, size in self.snapshots.items() if key.offset >= self.start_offset}

@@ -27,7 +27,10 @@ class LeaderHint(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """`voter`: the receiver, None in v0. `last_offset`: the candidate's log end. A PreVote has the current epoch."""
+    """A Vote request. `voter` is the receiver (None in v0), and `last_offset` is the candidate's log end.
+
+    A PreVote carries the current epoch instead of the next one.
+    """
 
     voter: ReplicaKey | None
     epoch: int
@@ -44,7 +47,7 @@ class VoteResponse(NamedTuple):
 
 
 class BeginQuorumEpochRequest(NamedTuple):
-    """`voter`: the receiver, None in v0. `endpoints`: all of the leader's controller listeners (v1)."""
+    """A new leader's announcement. `voter` is the receiver (None in v0), and `endpoints` are the leader's (v1)."""
 
     voter: ReplicaKey | None
     leader_id: int
@@ -58,7 +61,7 @@ class BeginQuorumEpochResponse(NamedTuple):
 
 
 class EndQuorumEpochRequest(NamedTuple):
-    """`preferred_candidates`: the voters, longest log first."""
+    """A leader's resignation. `preferred_candidates` lists the voters, longest log first."""
 
     leader_id: int
     epoch: int
@@ -72,7 +75,10 @@ class EndQuorumEpochResponse(NamedTuple):
 
 
 class FetchRequest(NamedTuple):
-    """`last_fetched_epoch` is 0 for an empty log. `high_watermark` is -1 if unknown, the maximum int64 before v18."""
+    """A replica's Fetch request.
+
+    `last_fetched_epoch` is 0 for an empty log. `high_watermark` is -1 if unknown, and the maximum int64 before v18.
+    """
 
     replica: ReplicaKey
     epoch: int
@@ -92,7 +98,7 @@ class Read(NamedTuple):
 
 
 class FetchedBatch(NamedTuple):
-    """A complete batch of a fetch response. `control`: control records (offset, type id, body); `data`: all bytes."""
+    """A whole batch from a Fetch response. `control` has its (offset, type id, body) records, `data` its bytes."""
 
     base_offset: int
     next_offset: int
@@ -102,7 +108,7 @@ class FetchedBatch(NamedTuple):
 
 
 class FetchResponse(NamedTuple):
-    """`records` is a Read on the sender's side, and the batches on the receiver's."""
+    """A Fetch response. `records` is a Read on the sender's side, and the batches on the receiver's side."""
 
     leader: LeaderHint
     error_code: int = errors.NONE
@@ -130,7 +136,7 @@ class ReadSnapshot(NamedTuple):
 
 
 class FetchSnapshotResponse(NamedTuple):
-    """A part of the file, which may begin or end within a batch. `size_bytes`: the size of the whole file."""
+    """A chunk of a snapshot file, which may begin or end within a batch. `size_bytes` is the whole file's size."""
 
     leader: LeaderHint
     error_code: int = errors.NONE
@@ -161,7 +167,7 @@ class RemoveRaftVoterResponse(NamedTuple):
 
 
 class UpdateRaftVoterRequest(NamedTuple):
-    """`epoch`: the leader's epoch that the voter knows."""
+    """A voter's update of its own entry. `epoch` is the leader epoch that the voter knows."""
 
     epoch: int
     voter: Voter
@@ -173,11 +179,11 @@ class UpdateRaftVoterResponse(NamedTuple):
 
 
 class ApiVersionsRequest(NamedTuple):
-    """A leader checks which levels of kraft.version a future voter supports."""
+    """The leader's request for the kraft.version levels that a future voter supports."""
 
 
 class ApiVersionsResponse(NamedTuple):
-    """`kraft_versions`: None if the node does not support the feature."""
+    """A node's supported kraft.version levels, which are None if it lacks the feature."""
 
     kraft_versions: VersionRange | None = None
     error_code: int = errors.NONE

@@ -18,9 +18,9 @@ class ParkedFetch(NamedTuple):
 
 
 class VoterChange(NamedTuple):
-    """An add or remove in progress. `last_offset` is -1 until its record is written.
+    """An AddRaftVoter or RemoveRaftVoter in progress. `last_offset` is -1 until its record is written.
 
-    `request_id` is None if the response was sent when the record was written.
+    `request_id` is None if the response was already sent when the record was written.
     """
 
     request_id: int | None

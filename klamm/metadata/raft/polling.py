@@ -1,4 +1,4 @@
-"""The deadlines of each role. Polled after every input."""
+"""Runs each role's timed actions and computes its next deadline. The core polls after every input."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TICK_MIN_MS = 1
 
 
 def poll(raft: RaftReplica, now_ms: float) -> None:
-    """Do what is due, and set `deadline_ms`. A new role is polled at once, so that one step completes the change."""
+    """Run all due actions and set `deadline_ms`. A new role is polled right away, so one step completes a change."""
     while True:
         before = raft.state
         deadline_ms = _poll(raft, now_ms)

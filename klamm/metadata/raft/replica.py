@@ -1,6 +1,6 @@
-"""The state of one replica of the quorum, and the operations that all of its roles share.
+"""The state of one quorum replica, and the operations that all roles share.
 
-The modules of the roles are functions of this state, and `core.py` calls them. Nothing here imports them.
+The role modules consist of functions that take this state, and `core.py` calls them. This module does not import them.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
 
 
 class RaftReplica:
-    """`election` is the content of quorum-state. `log` and `history` are updated here.
+    """The state of one Raft replica. `election` is the content of quorum-state. `log` and `history` are updated here.
 
-    `endpoints`: the node's controller listeners; if empty, those of the voter set count. `bootstrap_servers` may be
-    empty with static voters: their addresses are used instead. A quorum of one needs no `entropy`.
+    `endpoints` are the node's controller listeners, and default to its entry in the voter set. With static voters,
+    `bootstrap_servers` may be empty, and the voters' addresses are used instead. A quorum of one needs no `entropy`.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class RaftReplica:
         self.voters_batch_offset = -1
         """The start of the last batch with voters that this replica wrote as leader."""
         self.truncations = 0
-        """The number of truncations since the start: see `Synced`."""
+        """The number of truncations since startup. See `Synced`."""
         self.is_shutting_down = False
         self.deadline_ms = math.inf
         """When the next Tick is due."""
@@ -115,10 +115,10 @@ class RaftReplica:
 
     @property
     def served_end_offset(self) -> int:
-        """The end of what other replicas may read: a new voter set only once it is on this leader's own disk.
+        """The offset up to which other replicas may fetch. It excludes a new voter set until this leader has synced it.
 
-        A leader that loses it in a crash continues with the previous voters. Those of them that have read the new set
-        might neither vote nor become candidates.
+        A leader that loses the new set in a crash continues with the previous voters. Any of them that had already read
+        the new set might then neither vote nor become candidates.
         """
         is_synced = self.voters_batch_offset < self.synced_offset
         return self.log.end_offset if is_synced else self.voters_batch_offset
@@ -170,23 +170,23 @@ class RaftReplica:
         return self._connections
 
     def leader(self) -> Leader:
-        """The state of the leader role. Raises NotLeader."""
+        """Return the leader role's state. Raises NotLeader."""
         if not isinstance(self.state, Leader):
             raise NotLeader(f"node {self.node_id} is {self.role.value} in epoch {self.epoch}")
         return self.state
 
     def hint(self, listener_name: str) -> LeaderHint:
-        """The epoch and leader for a response."""
+        """Return the current epoch and leader, for a response."""
         from klamm.metadata.raft.messages import LeaderHint
 
         return LeaderHint(self.leader_id, self.epoch, self.leader_endpoint(listener_name))
 
     def leader_endpoint(self, listener_name: str) -> VoterEndpoint | None:
-        """None if the leader is unknown, or has no such listener."""
+        """Return the leader's endpoint on a listener, or None if the leader is unknown or has no such listener."""
         return None if self.leader_id == NO_NODE else endpoint_of(self.state.endpoints, listener_name)
 
     def leader_only_error(self, epoch: int) -> int:
-        """The error for a request that only the leader of `epoch` can serve; NONE if this replica can."""
+        """Return the error code for a request that only the leader of `epoch` can serve, or NONE."""
         if epoch < self.epoch:
             return errors.FENCED_LEADER_EPOCH
         if epoch > self.epoch:
@@ -196,7 +196,7 @@ class RaftReplica:
         return errors.BROKER_NOT_AVAILABLE if self.is_shutting_down else errors.NONE
 
     def election_deadline_ms(self, now_ms: float) -> float:
-        """One to two election timeouts from now: random, so that voters rarely start elections at the same time."""
+        """Return a random time one to two election timeouts from now, so that voters rarely run at the same time."""
         timeout_ms = self.settings.election_timeout_ms
         jitter_ms = self.entropy.randrange(timeout_ms) if self.entropy is not None and timeout_ms else 0
         return now_ms + timeout_ms + jitter_ms

@@ -30,7 +30,7 @@ from klamm.tuples import NamedTuple
 
 
 class UpgradeKRaftVersion(NamedTuple):
-    """Finalize a higher kraft.version, or only check whether that is possible. Raises KafkaError."""
+    """Input: finalize a higher kraft.version, or only check whether that is possible. `step` may raise KafkaError."""
 
     epoch: int
     kraft_version: int
@@ -112,7 +112,7 @@ class AppendFetched(NamedTuple):
 
 
 class Truncate(NamedTuple):
-    """Truncate the log to `offset`. `is_full`: delete all of it; it continues at `offset`, after a snapshot."""
+    """Truncate the log to `offset`. With `is_full`, delete the whole log and restart it at a snapshot's `offset`."""
 
     offset: int
     is_full: bool = False

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Role(Enum):
-    """An observer, which cannot vote, is in one of the first two roles."""
+    """The role of a replica. An observer, which cannot vote, is always UNATTACHED or FOLLOWER."""
 
     UNATTACHED = "unattached"
     """Knows the epoch, but no leader to fetch from."""
@@ -34,7 +34,7 @@ class Role(Enum):
 
 
 class RoleState:
-    """The common state. `leader_id` is -1 if unknown. `endpoints`: the controller listeners of the leader."""
+    """The state that all roles share. `leader_id` is -1 if unknown. `endpoints` are the leader's listeners."""
 
     __slots__ = ("endpoints", "epoch", "leader_id", "voted")
     role: ClassVar[Role]
@@ -59,7 +59,7 @@ class RoleState:
         return ElectionState(self.epoch, self.leader_id, self.voted.node_id, self.voted.directory_id)
 
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
-        """Whether `candidate` gets the vote of this replica in its epoch, or would get it (PreVote)."""
+        """Return whether this replica grants `candidate` its vote, or would grant it (PreVote)."""
         return is_pre_vote and is_log_up_to_date
 
 
@@ -152,8 +152,10 @@ class Candidate(RoleState):
 
 
 class Follower(RoleState):
-    """`fetching`: the id of the snapshot that is being fetched, and the number of bytes so far. `is_loading`: it is
-    complete, but not loaded yet.
+    """The state of the follower role.
+
+    `fetching` is the (id, bytes received) of a snapshot that is being fetched. `is_loading` is True while a complete
+    snapshot is not loaded yet.
     """
 
     __slots__ = (
@@ -184,12 +186,16 @@ class Follower(RoleState):
         self.is_loading = False
 
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
-        """Reject PreVotes after a response of the leader: a disconnected replica must not end a working epoch."""
+        """Grant only PreVotes, and none once the leader has responded, so a cut-off replica cannot end the epoch."""
         return is_pre_vote and not self.has_fetched and is_log_up_to_date
 
 
 class Resigned(RoleState):
-    """`preferred`: the next candidates, longest log first. `unacknowledged`: voters without a successful response."""
+    """The state of a former leader.
+
+    `preferred` lists its successors, longest log first. `unacknowledged` has the voters that have not acknowledged
+    EndQuorumEpoch.
+    """
 
     __slots__ = ("election_deadline_ms", "preferred", "unacknowledged")
     role = Role.RESIGNED

@@ -1,4 +1,4 @@
-"""Changes of role, and what any request or response can cause: a later epoch or a new leader.
+"""Role transitions, and the handling of a later epoch or a new leader, which any message can reveal.
 
 Within an epoch a replica keeps its vote, and a known leader never changes.
 """
@@ -55,7 +55,7 @@ def finish_voter_change(raft: RaftReplica, leader: Leader, error_code: int, mess
 
 
 def become_unattached(raft: RaftReplica, epoch: int, leader_id: int, now_ms: float) -> None:
-    """Enter a later epoch without a reachable leader; a prospective replica also stays in its epoch."""
+    """Become unattached: in a later epoch without a reachable leader, or in the same epoch after a lost PreVote."""
     before = raft.state
     if not raft.can_be_candidate:
         deadline_ms = math.inf
@@ -99,7 +99,7 @@ def become_prospective(raft: RaftReplica, now_ms: float) -> None:
 
 
 def become_candidate(raft: RaftReplica, now_ms: float) -> None:
-    """Start an election in a new epoch. The own vote is on disk before other votes are requested."""
+    """Start an election in a new epoch. The replica's own vote is persisted before it requests others."""
     votes = Votes(raft.voters, raft.node_id)
     enter(raft, Candidate(raft.epoch + 1, raft.key, votes, raft.election_deadline_ms(now_ms)))
     raft.connections.reset_all()
@@ -152,11 +152,10 @@ def maybe_transition(
 
 
 def handle_leader_hint(raft: RaftReplica, error_code: int, hint: LeaderHint, now_ms: float) -> bool | None:
-    """Adopt the epoch and leader of a response. Returns whether the request succeeded, or None if the rest of the
-    response is still to be handled.
+    """Adopt the epoch and leader in a response. Return whether the request succeeded, or None to keep handling it.
 
-    A request without news counts as failed: without a pause it would be repeated thousands of times a second. After a
-    transition there is no pause, as a transition resets all connections.
+    A response with no new information counts as a failure, because without the backoff the request would be repeated
+    thousands of times a second. A transition resets all connections, so there is no backoff after one.
     """
     endpoints = (hint.endpoint,) if hint.endpoint is not None else raft.voters.endpoints(hint.leader_id)
     if hint.epoch < raft.epoch or error_code == errors.UNKNOWN_LEADER_EPOCH:
@@ -188,7 +187,7 @@ def send(
 
 
 def send_to(raft: RaftReplica, node: Node, message: RaftRequest, now_ms: float) -> float:
-    """Like `send`, for a known address."""
+    """Send a request to a known address if its connection is ready. Returns when to try again."""
     connections = raft.connections
     until_ms = connections.backoff_until_ms(node.node_id, now_ms)
     if until_ms is not None:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 def _reason_not_now(raft: RaftReplica, leader: Leader, doing: str, now_ms: float) -> tuple[int, str] | None:
-    """Why no add or remove (`doing` "adding" or "removing") can begin now, in Kafka's words, which tools show."""
+    """Return Kafka's (error code, message) if no voter change can begin now. `doing` is "adding" or "removing"."""
     waiting = "Request timed out waiting for"
     if is_pending(raft, leader, now_ms):
         return errors.REQUEST_TIMED_OUT, f"{waiting} leader to handle previous voter change request"
@@ -267,7 +267,7 @@ def upgrade(raft: RaftReplica, event: UpgradeKRaftVersion) -> None:
 
 
 def _supports(voter: Voter, level: int) -> bool:
-    """Whether the voter is known to support the level. Without a directory id it has not sent UpdateRaftVoter yet."""
+    """Return whether the voter is known to support the level. One without a directory id has not reported yet."""
     low, high = voter.kraft_versions
     return voter.directory_id != bytes(16) and low <= level <= high
 

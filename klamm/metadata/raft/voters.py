@@ -20,7 +20,7 @@ class VoterEndpoint(NamedTuple):
 
 
 def endpoint_of(endpoints: Iterable[VoterEndpoint], listener_name: str) -> VoterEndpoint | None:
-    """The endpoint of the listener, or None."""
+    """Return the endpoint with this listener name, or None."""
     return next((endpoint for endpoint in endpoints if endpoint.name == listener_name), None)
 
 
@@ -31,13 +31,16 @@ class ReplicaKey(NamedTuple):
     directory_id: bytes = ZERO
 
     def __str__(self) -> str:
-        """The format of Kafka's tools."""
+        """Format the key as Kafka's tools do."""
         directory = "<undefined>" if self.directory_id == ZERO else uuid_text(self.directory_id)
         return f"ReplicaKey(id={self.node_id}, directoryId={directory})"
 
 
 class Voter(NamedTuple):
-    """`directory_id` distinguishes a voter from a later one with the same node id and a new disk. Zero if static."""
+    """A member of the voter set.
+
+    `directory_id` tells it from a later voter with the same node id and a new disk. It is zero for a static voter.
+    """
 
     node_id: int
     directory_id: bytes
@@ -49,7 +52,7 @@ class Voter(NamedTuple):
         return ReplicaKey(self.node_id, self.directory_id)
 
     def matches(self, key: ReplicaKey) -> bool:
-        """Whether `key` is this voter. A static voter has no directory id and matches every one."""
+        """Return whether `key` is this voter. A static voter matches any directory id."""
         return self.node_id == key.node_id and self.directory_id in (key.directory_id, ZERO)
 
 
@@ -106,30 +109,30 @@ class VoterSet(NamedTuple):
         return f"[{', '.join(str(voter.key) for voter in self.voters)}]"
 
     def is_voter(self, key: ReplicaKey) -> bool:
-        """Whether the replica is a voter."""
+        """Return whether the replica is a voter."""
         voter = self.voter(key.node_id)
         return voter is not None and voter.matches(key)
 
     def endpoints(self, node_id: int) -> tuple[VoterEndpoint, ...]:
-        """The endpoints of that voter; empty if it is not in the set."""
+        """Return a voter's endpoints, which are empty if it is not in the set."""
         voter = self.voter(node_id)
         return () if voter is None else voter.endpoints
 
     def is_only(self, node_id: int, directory_id: bytes) -> bool:
-        """Whether the replica is the only voter."""
+        """Return whether the replica is the only voter."""
         return len(self.voters) == 1 and self.voters[0].matches(ReplicaKey(node_id, directory_id))
 
     def needs_update(self, voter: Voter) -> bool:
-        """Whether the set contains `voter` with other endpoints or versions."""
+        """Return whether the set contains `voter` with different endpoints or versions."""
         known = self.voter(voter.node_id)
         return known is not None and known.matches(voter.key) and known != voter
 
     def replace(self, voter: Voter) -> VoterSet:
-        """The set with `voter`, which replaces a voter with the same id."""
+        """Return a set that includes `voter`, in place of any voter with the same id."""
         return VoterSet.of([*(v for v in self.voters if v.node_id != voter.node_id), voter])
 
     def without(self, key: ReplicaKey) -> VoterSet | None:
-        """The set without that voter; None if the set does not contain it, or contains only it."""
+        """Return a set without the voter, or None if it is not a member or is the only one."""
         voter = self.voter(key.node_id)
         if voter is None or voter.key != key or len(self.voters) == 1:
             return None

@@ -30,7 +30,7 @@ from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint
 
 
 def request_message(value: m.RaftRequest, cluster_id: str) -> Message:
-    """Kafka's request. ApiVersions is not converted here."""
+    """Convert a core request to Kafka's message. ApiVersions is not handled here."""
     if isinstance(value, m.FetchRequest):
         return _fetch_request(value, cluster_id)
     if isinstance(value, m.VoteRequest):
@@ -165,10 +165,10 @@ def _update_request(value: m.UpdateRaftVoterRequest, cluster_id: str) -> Message
 
 
 def read_request(message: Any, cluster_id: str) -> m.RaftRequest:
-    """The value of a request. Raises KafkaError with the code of the whole response.
+    """Convert Kafka's request to the core's value. Raises KafkaError with the top-level error code.
 
-    For a FetchSnapshot of another topic or partition the code is UNKNOWN_TOPIC_OR_PARTITION. As in Kafka, it is the
-    error of that partition.
+    A FetchSnapshot for another topic or partition raises UNKNOWN_TOPIC_OR_PARTITION, which the caller reports per
+    partition, as Kafka does.
     """
     if message.cluster_id is not None and message.cluster_id != cluster_id:
         text = f'The given id "{message.cluster_id}" doesn\'t match the cluster id "{cluster_id}"'
@@ -223,7 +223,7 @@ def _endpoints(rows: Any) -> tuple[VoterEndpoint, ...]:
 
 
 def _the_partition(topics: Any, error_code: int = errors.INVALID_REQUEST) -> Any:
-    """The row of `__cluster_metadata-0`. Raises KafkaError if it is missing or not the only one."""
+    """Return the row of `__cluster_metadata-0`. Raises KafkaError if it is missing or not the only row."""
     if len(topics) == 1 and len(topics[0].partitions) == 1:
         topic, row = topics[0], topics[0].partitions[0]
         name = next((getattr(topic, field) for field in ("topic_name", "name", "topic") if hasattr(topic, field)), "")
@@ -240,7 +240,7 @@ def _the_partition(topics: Any, error_code: int = errors.INVALID_REQUEST) -> Any
 
 
 def response_message(value: m.RaftResponse, data: RecordBytes = b"") -> Message:
-    """Kafka's response. `data`: the records or the part of a snapshot for a Read or ReadSnapshot in the value."""
+    """Convert a core response to Kafka's message. `data` has the bytes for a Read or ReadSnapshot in it."""
     if isinstance(value, m.AddRaftVoterResponse):
         return add.AddRaftVoterResponse(throttle_time_ms=0, error_code=value.error_code, error_message=value.message)
     if isinstance(value, m.RemoveRaftVoterResponse):
@@ -316,9 +316,9 @@ def _fetch_snapshot_response(value: m.FetchSnapshotResponse, data: RecordBytes) 
 
 
 def read_response(message: Any, listener_name: str) -> m.RaftResponse:
-    """The value of a response. `listener_name`: the listener that received the request.
+    """Convert Kafka's response to the core's value. `listener_name` is the listener that received the request.
 
-    Raises KafkaError if the whole response is an error (a RequestFailed for the core) or is for another partition.
+    Raises KafkaError for a top-level error (a RequestFailed for the core) or a response for another partition.
     """
     if isinstance(message, add.AddRaftVoterResponse):
         return m.AddRaftVoterResponse(message.error_code, message.error_message)
@@ -362,7 +362,7 @@ def read_response(message: Any, listener_name: str) -> m.RaftResponse:
 
 
 def read_batches(data: bytes | memoryview) -> tuple[m.FetchedBatch, ...]:
-    """The complete, valid batches at the start of `data`. The rest is fetched again."""
+    """Return the whole, valid batches at the start of `data`. The rest is fetched again."""
     batches = []
     try:
         for batch in records.batches(data):

@@ -1,1 +1,1 @@
-"""Reads the files of a data directory as facts, for `klamm log`. The broker does not import this."""
+"""Implements `klamm log dump`, which turns data files into "facts": one JSON object per batch, record or entry."""

@@ -1,8 +1,8 @@
-"""Walks over the batches of a file, valid or not; all log tools use this.
+"""Iterates over the batches of a file, valid or not, for all log tools.
 
-It reads a window at a time and holds one batch, so that memory does not grow with the file. Damage raises nothing: a
-batch has the result of its CRC check, and a walk that cannot continue ends with the position and reason. The limits are
-those of Kafka's reader, so that both stop at the same byte.
+It reads one window at a time and holds one batch, so memory use does not grow with the file. Damage never raises: each
+batch carries the result of its CRC check, and a walk that cannot continue ends with the position and the reason. The
+limits are those of Kafka's reader, so both stop at the same byte.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class BatchAt(NamedTuple):
 
 
 class Unreadable(NamedTuple):
-    """The rest of a file without batches. `is_torn`: a batch starts there, and the file ends within it."""
+    """The unreadable rest of a file. `is_torn` is True if a batch starts there but the file ends within it."""
 
     position: int
     size_bytes: int
@@ -51,10 +51,10 @@ class Unreadable(NamedTuple):
 def walk(
     file: File, position: int = 0, end: int | None = None, progress: Callable[[int], None] | None = None
 ) -> Iterator[BatchAt | Unreadable]:
-    """The batches from `position`, a boundary, to `end` (None: the end of the file); at most one Unreadable, last.
+    """Yield the batches from the boundary `position` to `end`, followed by an Unreadable if the rest is damaged.
 
-    Without `end`, a file that grows meanwhile is read to its new end. `progress` is called with the number of read
-    bytes.
+    Without `end`, the file is read to its end, even if it grows during the walk. `progress` is called with the size of
+    each batch.
     """
     size = file.size() if end is None else min(end, file.size())
     window, start = memoryview(b""), position
@@ -92,7 +92,7 @@ _TORN: Final = "the file ends within a batch"
 
 
 def _frame(window: memoryview, left: int) -> int | str:
-    """The size of the batch that starts here, with `left` bytes in the file, or the reason why there is none."""
+    """Return the size of the batch at the start of `window`, or why there is none. `left` bytes remain in the file."""
     if left < _FRAME_BYTES or len(window) < _FRAME_BYTES:
         return f"{_TORN}: {left} bytes are left"
     size: int = _INT32.unpack_from(window, records.BATCH_LENGTH_AT)[0]
@@ -122,17 +122,17 @@ def _batch(position: int, view: memoryview) -> BatchAt | None:
 
 
 def records_of(batch: Batch) -> Iterator[Record]:
-    """The records of a batch. Like Kafka's reader, it reads a version above 2 as version 2.
+    """Iterate over a batch's records. Like Kafka's reader, this treats a magic above 2 as 2.
 
-    Raises InvalidRecord, CompressionError.
+    Raises InvalidRecord or CompressionError.
     """
     return records.iter_records(batch if batch.magic <= MAGIC else batch._replace(magic=MAGIC))
 
 
 def find_batch(file: File, position: int, end: int, offset_min: int, offset_max: int) -> int | None:
-    """The first position from `position` on with a valid batch of version 2 whose base offset is in the range.
+    """Search byte by byte for the next valid format 2 batch with a base offset in the range, and return its position.
 
-    For continuing after damage. With a CRC and a matching offset, a wrong result is practically impossible.
+    This resumes a walk after damage. A false match is practically impossible, as both the CRC and the offset must fit.
     """
     while position + HEADER_SIZE <= end:
         window = file.pread(min(_WINDOW_BYTES, end - position), position)

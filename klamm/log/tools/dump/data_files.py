@@ -1,6 +1,6 @@
-"""The kinds of files in a data directory, by name alone, as in Kafka.
+"""Classifies the files of a data directory by name alone, as Kafka does.
 
-Files with a temporary suffix keep their kind: `.deleted` (a delayed delete), `.cleaned` and `.swap` (a compaction).
+Files with a temporary suffix keep their kind: `.deleted` (a delayed deletion), `.cleaned` and `.swap` (compaction).
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def partition_name(directory: str) -> PartitionName | None:
 
 
 def data_file(path: str) -> DataFile | None:
-    """The kind of a file; None if it is not one of Kafka's."""
+    """Classify a file by its path. Return None if it is not one of Kafka's files."""
     directory, _, name = path.rpartition("/")
     topic = found.topic if (found := partition_name(directory)) is not None else None
     pending = next((suffix for suffix in _PENDING if name.endswith(suffix)), None)
@@ -109,7 +109,7 @@ def data_file(path: str) -> DataFile | None:
 
 
 def find_files(disk: Disk, path: str) -> list[DataFile]:
-    """The files of a directory and of the partition directories in it, by offset in each partition. Raises OSError."""
+    """List the data files in a directory and its partition directories, each sorted by offset. Raises OSError."""
     found: list[DataFile] = []
     directories: list[str] = []
     for name in disk.list_directory(path):

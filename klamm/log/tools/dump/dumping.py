@@ -1,4 +1,4 @@
-"""The facts of any file, by its kind."""
+"""Dumps a file of any kind, by dispatching to the reader for that kind."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def dump(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """A `file` fact, then those of the file, while it is read. Raises OSError."""
+    """Yield a `file` fact, followed by the facts of the file's content as it is read. Raises OSError."""
     start: Fact = {"fact": "file", "file": file.path, "kind": file.kind, "size": disk.size(file.path)}
     if file.pending is not None:
         start["pending"] = file.pending

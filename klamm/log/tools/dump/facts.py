@@ -1,7 +1,8 @@
-"""The facts in the dump of a file, one JSON object each, and the options for them.
+"""Defines the facts that a dump consists of, one JSON object each, and the dump options.
 
-Every fact has `fact`, its kind, and `file`, the path; docs/guides/log-tools.md lists the fields of every kind. Numbers,
-order and names are those of kafka-dump-log, with names in snake_case. Damage is a fact too (`DAMAGE`).
+Every fact has the keys `fact` (its kind) and `file` (the path). docs/guides/log-tools.md lists the fields of every
+kind. Values, order and names are those of kafka-dump-log, with names in snake_case. Damage is reported as facts too
+(`DAMAGE`).
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ DAMAGE: Final = frozenset(
         "time_index_offset_not_found",
     }
 )
-"""Kinds of facts that report damage. An invalid batch and an index that is not sane do so, too."""
+"""The kinds of facts that always report damage. See `is_damage` for the others."""
 
 
 @dataclass(frozen=True)
@@ -31,7 +32,7 @@ class DumpOptions:
     """What to dump. The names are those of kafka-dump-log's options."""
 
     decoder: str | None = None
-    """None: depends on the name of the topic, for internal topics."""
+    """The record decoder's name. With None, an internal topic's decoder is chosen by the topic name."""
     is_decoder_guessed: bool = True
     deep_iteration: bool = False
     print_data_log: bool = False
@@ -40,11 +41,11 @@ class DumpOptions:
     index_sanity_check: bool = False
     max_bytes: int | None = None
     progress: Callable[[int], None] | None = None
-    """Called with the number of read bytes."""
+    """Called with the number of bytes read."""
 
 
 def is_damage(fact: Fact) -> bool:
-    """Whether the fact reports damage of the file."""
+    """Return whether a fact reports damage to the file."""
     return (
         fact["fact"] in DAMAGE
         or (fact["fact"] == "batch" and not fact["is_valid"])
@@ -54,10 +55,10 @@ def is_damage(fact: Fact) -> bool:
 
 
 def is_odd_control(fact: Fact) -> bool:
-    """Whether the fact is an unreadable control record. Other records may contain anything."""
+    """Return whether a fact is an unreadable control record. Undecodable data records are not damage."""
     return fact["fact"] == "record" and "error" in fact and "key" not in fact
 
 
 def damage(path: str, message: str, **where: int) -> Fact:
-    """A file that cannot be read, or not to its end, and the reason."""
+    """Build the fact for a file that cannot be read, or not completely."""
     return {"fact": "damage", "file": path, **where, "message": message}

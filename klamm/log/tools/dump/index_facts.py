@@ -1,7 +1,7 @@
-"""Facts of the indexes of a segment, with each entry checked against the log.
+"""Dumps a segment's indexes, and checks each entry against the log.
 
-An index of a running or killed broker ends with zeros, which Kafka preallocates; these are not entries. The sanity
-check is the one that Kafka makes at its start.
+The index of a running or killed Kafka broker ends with preallocated zeros, which are not entries. The sanity check is
+the one that Kafka runs at startup.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _SPAN: Final = struct.Struct(">qi4xb6xi")
 
 
 def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """`index_entry` or `time_index_entry`, each followed by its errors; `sanity`; `empty`; `damage`."""
+    """Yield the facts of an offset or time index: each entry and its errors, or `sanity`, `empty` or `damage`."""
     data = disk.read(file.path)
     if options.progress is not None:
         options.progress(len(data))
@@ -71,7 +71,7 @@ def _entries(disk: Disk, file: DataFile, data: bytes, options: DumpOptions) -> F
 
 
 def insane(data: bytes, entry: struct.Struct, file: DataFile) -> str | None:
-    """Why Kafka would rebuild the index at its start; None if it would use it."""
+    """Return why the index fails Kafka's sanity check at startup, or None if it passes."""
     count = len(data) // entry.size
     if count:
         last = entry.unpack_from(data, (count - 1) * entry.size)
@@ -86,7 +86,7 @@ def insane(data: bytes, entry: struct.Struct, file: DataFile) -> str | None:
 
 
 def index_rows(data: bytes, entry: struct.Struct, offset_at: int) -> Iterator[tuple[int, int]]:
-    """The entries before the zeros: only the first entry can have the base offset."""
+    """Yield the entries before the trailing zeros. Only the first entry can have the relative offset 0."""
     for number, row in enumerate(entry.iter_unpack(data[: len(data) // entry.size * entry.size])):
         if number and row[offset_at] == 0:
             return
@@ -94,7 +94,7 @@ def index_rows(data: bytes, entry: struct.Struct, offset_at: int) -> Iterator[tu
 
 
 def zeros_within(data: bytes, entry: struct.Struct, offset_at: int) -> int | None:
-    """Where the entries seem to end, in bytes, if other bytes than zeros follow; else None."""
+    """Return the position of a zero entry that is followed by non-zero bytes, or None."""
     used = len(data.rstrip(b"\0"))
     for number, row in enumerate(entry.iter_unpack(data[: len(data) // entry.size * entry.size])):
         if number and row[offset_at] == 0:
@@ -119,7 +119,7 @@ def _offset_entries(file: DataFile, data: bytes, log: File | None, options: Dump
 
 
 def _last_offset(log: File, position: int, size: int) -> int | None:
-    """The last offset of the bytes at `position`, read as a batch; None if no batch fits."""
+    """Return the last offset of the batch at `position`, or None if the bytes there cannot be a batch."""
     if position < 0:
         return None
     head = log.pread(_SPAN.size, position)
@@ -134,9 +134,7 @@ def _last_offset(log: File, position: int, size: int) -> int | None:
 
 
 def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
-    """(offset, position) of the segment's offset index, as long as it increases. Only to find positions, as it may be
-    wrong.
-    """
+    """Return the increasing prefix of the segment's offset index as (offset, position), for use as search hints."""
     try:
         data = disk.read(file.stem + OFFSET_INDEX_SUFFIX + (file.pending or ""))
     except FileNotFoundError:
@@ -150,7 +148,7 @@ def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
 
 
 class _Finder:
-    """The first batch that ends with an offset or a higher one, found with the offset index and a few steps."""
+    """Finds the first batch that ends at or after an offset, with the offset index and a short scan."""
 
     def __init__(self, log: File, index: list[tuple[int, int]]) -> None:
         self._log = log
@@ -159,7 +157,7 @@ class _Finder:
         self._position, self._reached = 0, -1
 
     def find(self, offset: int) -> tuple[int, int] | None:
-        """(position, last offset); None after the end, or where the log cannot be read."""
+        """Return the batch's (position, last offset), or None beyond the end or where the log is unreadable."""
         from bisect import bisect_right
 
         at = bisect_right(self._index, (offset, 1 << 62))
@@ -227,7 +225,7 @@ def _check_time(
 
 
 def txn_index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """`aborted_txn` of each entry."""
+    """Yield an `aborted_txn` fact for each entry of a transaction index."""
     data = disk.read(file.path)
     if options.progress is not None:
         options.progress(len(data))

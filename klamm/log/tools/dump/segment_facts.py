@@ -1,4 +1,4 @@
-"""Facts of segments and metadata snapshots: batches, and on request records with their content."""
+"""Dumps segments and metadata snapshots: their batches, and optionally the records and their content."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def segment_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """`log_start` or `snapshot_start`, then `batch` and `record`, `non_consecutive`, `trailing_bytes`, `damage`."""
+    """Yield `log_start` or `snapshot_start`, then the `batch` and `record` facts and any problems found."""
     name, origin = _choose_decoder(file, options)
     start: Fact = {"fact": "log_start" if file.kind == LOG else "snapshot_start", "file": file.path}
     if file.kind == LOG:
@@ -82,7 +82,7 @@ def _stop(file: DataFile, step: Unreadable, options: DumpOptions) -> Facts:
 
 
 def timestamp_type(batch: Batch) -> str:
-    """Kafka's name for the type of a batch's timestamps."""
+    """Return Kafka's name for a batch's timestamp type."""
     if batch.magic == 0:
         return "NoTimestampType"
     return "LogAppendTime" if batch.is_log_append_time else "CreateTime"
@@ -151,14 +151,14 @@ def _record_fact(path: str, batch: Batch, record: Record, decoder: Decoder | Non
 
 
 def _add_lossless(fact: Fact, record: Record) -> None:
-    """A text in which bytes were replaced has these bytes next to it, in base64."""
+    """Add the raw bytes in base64 for a key or value whose decoded string has replacement characters."""
     for name, data in (("key", record.key), ("value", record.value)):
         if data is not None and isinstance(fact[name], str) and "\ufffd" in fact[name]:
             fact[f"{name}_base64"] = base64.b64encode(data).decode()
 
 
 def _shown(value: bytes) -> Any:
-    """The value of a header: text, or {"base64"} if it is not text."""
+    """Return a header value as a string, or as {"base64": ...} if it is not UTF-8."""
     try:
         return value.decode()
     except UnicodeDecodeError:

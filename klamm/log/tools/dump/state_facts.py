@@ -1,4 +1,4 @@
-"""Facts of the small files: producer snapshots, checkpoints, identities. Each is read at once."""
+"""Dumps the small files that are read whole: producer snapshots, checkpoints and identity files."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def state_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """The facts of the file's kind, or `damage` if it is invalid."""
+    """Yield the facts of a small file, or `damage` if it is invalid."""
     if options.progress is not None:
         options.progress(disk.size(file.path))
     try:

@@ -1,7 +1,7 @@
-"""The actions of a repair, each reported before it is executed, and moving bytes aside.
+"""Reports and executes the actions of a repair, and quarantines damaged bytes.
 
-Nothing is deleted that could be data: bytes are moved to a file next to their own, whose name ends with `.quarantine`
-and has their position. Kafka and klamm ignore such files, and delete them with their partition.
+Nothing that could be data is deleted. Such bytes are moved to a file next to the original, whose name has their
+position and ends with `.quarantine`. Kafka and klamm ignore these files, and delete them with their partition.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ DROP: Final = "drop"
 REBUILD: Final = "rebuild"
 WRITE: Final = "write"
 LEAVE: Final = "leave"
-"""Not an action: something that this repair cannot fix."""
+"""Reports a problem that the repair cannot fix."""
 
 
 class Action(NamedTuple):
-    """One action. `quarantine` is the new file of the removed bytes."""
+    """One repair action. `quarantine` is the file that receives the removed bytes."""
 
     action: str
     file: str
@@ -62,7 +62,7 @@ class Actions:
         self._tell(Action(LEAVE, file, message))
 
     def move_file(self, path: str, message: str) -> None:
-        """Rename a file to keep it aside."""
+        """Quarantine a whole file by renaming it."""
         target = self._free(path + QUARANTINE_SUFFIX)
         directory = path.rpartition("/")[0]
 
@@ -73,7 +73,7 @@ class Actions:
         self.do(Action(MOVE_FILE, path, message, target), work)
 
     def move_bytes(self, path: str, position: int, end: int, message: str) -> None:
-        """Copy [position, end) of a file to a synced file of its own. The caller removes the bytes."""
+        """Copy the bytes [position, end) of a file to a synced quarantine file. The caller removes them."""
         target = self._free(f"{path}.{position}-{end}{QUARANTINE_SUFFIX}")
         what = f"{end - position} bytes at {position}: {message}"
         self.do(Action(MOVE_BYTES, path, what, target), lambda: self._copy_to(path, position, end, target))
@@ -89,7 +89,7 @@ class Actions:
         self.disk.fsync_directory(path.rpartition("/")[0])
 
     def _free(self, path: str) -> str:
-        """`path`, with a number if an earlier repair has left a file of that name."""
+        """Return `path`, with a number added if an earlier repair has used that name."""
         stem, number, found = path.removesuffix(QUARANTINE_SUFFIX), 1, path
         while self.disk.exists(found):
             number += 1
@@ -98,7 +98,7 @@ class Actions:
 
 
 def copy_bytes(source: Any, position: int, end: int, target: Any, at: int) -> int:
-    """Copy [position, end) of an open file to `at` of another; returns the next position there."""
+    """Copy the bytes [position, end) of `source` to position `at` of `target`, and return the end position there."""
     while position < end:
         data = source.pread(min(_PIECE_BYTES, end - position), position)
         if not data:

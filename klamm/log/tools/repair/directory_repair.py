@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy
 
 Planner = Callable[[str, "PartitionChecked"], PartitionPlan | None]
-"""Returns the plan for (path of the partition directory, result of its check); None leaves the partition unchanged."""
+"""Maps (partition directory, result of its check) to a repair plan, or to None to leave the partition unchanged."""
 
 
 def repair_directory(
@@ -50,7 +50,7 @@ def repair_directory(
 def _lowered(
     name: str, offsets: dict[TopicPartition, int], ends: dict[TopicPartition, int]
 ) -> dict[TopicPartition, int]:
-    """The offsets, limited to the end of each log. Entries of partitions that are not in the directory are kept."""
+    """Return the offsets capped at each log's end. Entries of partitions that are not in the directory are kept."""
     if name == checkpoint.LOG_START_OFFSET:
         # A wrong start offset cannot be restored: without an entry, the log starts with its first segment.
         return {key: offset for key, offset in offsets.items() if 0 <= offset <= ends.get(key, offset)}
@@ -58,7 +58,7 @@ def _lowered(
 
 
 def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """The lines of a damaged checkpoint that are certainly entries."""
+    """Return the entries that can still be parsed with certainty from a damaged checkpoint file."""
     found: dict[TopicPartition, int] = {}
     for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
         words = line.split()  # Kafka on Windows ends lines with CR LF

@@ -1,6 +1,6 @@
-"""A disk that loses no byte of a segment: what recovery would truncate or remove is first moved aside.
+"""A disk that quarantines all segment data before recovery truncates or removes it.
 
-The repair itself moves known damage aside. This covers anything else that recovery may find.
+The repair quarantines known damage itself. This disk covers anything else that recovery may find.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PIECE_BYTES = 1 << 20
 
 
 class GuardedDisk(RealDisk):
-    """The operating system's files, with segments moved aside instead of removed."""
+    """A `RealDisk` that quarantines segments instead of removing them."""
 
     def __init__(self, actions: Actions) -> None:
         self._actions = actions
@@ -49,7 +49,7 @@ class _GuardedFile(RealFile):
         super().truncate(size)
 
     def _has_data(self, position: int, end: int) -> bool:
-        """Whether there is anything but zeros, which are preallocated space."""
+        """Return whether the range has any non-zero byte. Zeros are only preallocated space."""
         while position < end:
             data = self.pread(min(_PIECE_BYTES, end - position), position)
             if any(data):

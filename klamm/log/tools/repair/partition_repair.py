@@ -1,7 +1,7 @@
-"""Repairs one partition: moves damage aside, then recovers the log from its first byte, as after a crash.
+"""Repairs one partition: quarantines the damage, then recovers the whole log as after a crash.
 
-It uses the broker's own recovery (`log/recovery.py`), which rebuilds indexes, aborted transactions, producer snapshots
-and epochs like a start. What that recovery would delete was moved aside before.
+It uses the broker's own recovery (`log/partition/recovery.py`), which rebuilds the indexes, aborted transactions,
+producer snapshots and epochs. Anything that recovery would delete is quarantined first.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _REPAIRED_SUFFIX: Final = ".repaired.tmp"
 
 @dataclass(frozen=True)
 class PartitionPlan:
-    """What is known about the partition. `topic_id` is that of the metadata, None if the topic is unknown."""
+    """The input for repairing a partition. `topic_id` comes from the metadata, and is None for an unknown topic."""
 
     directory: str
     checked: PartitionChecked
@@ -143,7 +143,7 @@ def _drop(actions: Actions, damages: list[Damage]) -> None:
 
 
 def _without(disk: Disk, path: str, ranges: list[tuple[int, int]]) -> None:
-    """Replace the file by one without those ranges. After a crash either of the two exists."""
+    """Atomically replace the file with a copy that lacks `ranges`."""
     temporary = path + _REPAIRED_SUFFIX
     source, target = disk.open(path), disk.open(temporary, create=True)
     try:
@@ -164,12 +164,12 @@ def _without(disk: Disk, path: str, ranges: list[tuple[int, int]]) -> None:
 
 
 def _recover(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entropy) -> int:
-    """Recover the log like after a crash before its first sync, and close it cleanly; returns its end offset."""
+    """Recover the whole log as if nothing had been synced, close it cleanly, and return its end offset."""
     name = partition_name(plan.directory)
     topic, index = (name.topic, name.partition) if name is not None else (plan.directory, 0)
     io = InlineIo()
     log_dir = LogDir(plan.directory.rpartition("/")[0], GuardedDisk(actions), clock, entropy, writer=io, flusher=io)
-    log_dir.producer_id_expiration_ms = _NEVER_MS  # a start forgets expired producers, but a repair must not
+    log_dir.producer_id_expiration_ms = _NEVER_MS  # unlike a startup, a repair must not expire producers
     log = recovery.open_log(
         log_dir,
         plan.directory,

@@ -28,7 +28,7 @@ _SET_ASIDE: Final = {
 
 @dataclass
 class DirectoryChecked:
-    """The result of checking a data directory. Checkpoints are by file name, partitions by name of their directory."""
+    """The result of checking a data directory. `checkpoints` is by file name, `partitions` by directory name."""
 
     path: str
     is_clean: bool = False
@@ -38,14 +38,14 @@ class DirectoryChecked:
     malformed: list[str] = field(default_factory=list)
     """Names of unreadable checkpoints."""
     lowered: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
-    """Entries beyond the end of their log, with the right offsets."""
+    """The checkpoint entries that are out of range, with their corrected offsets."""
     partitions: dict[str, PartitionChecked] = field(default_factory=dict)
     futures: set[TopicPartition] = field(default_factory=set)
-    """The new logs of unfinished moves, which are in the checkpoints, too."""
+    """The partitions with a future log here, which also appear in the checkpoints."""
 
 
 def is_data_directory(disk: Disk, path: str) -> bool:
-    """Whether the directory holds partitions, and not the files of one."""
+    """Return whether `path` is a log directory, as opposed to a single partition's directory."""
     return partition_name(path) is None or disk.exists(f"{path}/{meta_properties.FILE}")
 
 
@@ -100,9 +100,9 @@ def check_directory(
 
 
 def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Report) -> PartitionChecked | None:
-    """Check a partition that is being written. Damage is found again the next time, unfinished writes are not.
+    """Check a partition that a broker is writing. Return None if the partition was deleted.
 
-    None if the partition was deleted.
+    The check is repeated, and only findings that persist are reported, which tells damage from writes in progress.
     """
     before: set[tuple[str, str, int | None]] | None = None
     found: list[Finding] = []

@@ -1,4 +1,4 @@
-"""The findings of a check, with what a broker does about each at its start."""
+"""The findings of `klamm log verify`, each with what a broker does about it at startup."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from klamm.tuples import NamedTuple
 ERROR: Final = "error"
 """Data is damaged or inconsistent, or a broker would not start."""
 WARNING: Final = "warning"
-"""A start repairs it, or it only costs time."""
+"""Startup repairs the problem, or it only costs time."""
 INFO: Final = "info"
 """Nothing is wrong: traces of a kill or of work in progress."""
 SEVERITIES: Final = (ERROR, WARNING, INFO)
@@ -24,12 +24,12 @@ class Finding(NamedTuple):
     file: str
     message: str
     recovery: str
-    """What the recovery of Kafka and klamm does about it at the next start."""
+    """What Kafka and klamm do about the problem at the next startup."""
     offset: int | None = None
     position: int | None = None
 
     def as_json(self) -> dict[str, Any]:
-        """The finding as a JSON object, without unknown fields."""
+        """Return the finding as a JSON object, without the fields that are None."""
         return {name: value for name, value in self._asdict().items() if value is not None}
 
 
@@ -46,9 +46,9 @@ class WrongEpoch(NamedTuple):
 
 
 class Damage(NamedTuple):
-    """Bytes of a segment without valid batches: [position, end). `offset` is the first one that they can have.
+    """A byte range [position, end) of a segment without valid batches.
 
-    `is_tail`: nothing readable follows them in that file.
+    `offset` is the lowest offset that the range can hold. `is_tail` is True if nothing readable follows in the file.
     """
 
     path: str

@@ -1,4 +1,4 @@
-"""Checks indexes against their segment, in the same pass: the check of the segment reports each batch."""
+"""Checks a segment's indexes against its batches, which `check_segment` passes in during its single pass."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _TRUSTED: Final = "Kafka trusts it, klamm rebuilds it when a lookup fails; 'klam
 
 
 class IndexCheck:
-    """One index file. `is_wrong` after the pass: it must be rebuilt."""
+    """The check of one index file. If `is_wrong` is True after the pass, the index must be rebuilt."""
 
     entry: struct.Struct
     offset_at: int
@@ -51,7 +51,7 @@ class IndexCheck:
     def wrong(
         self, code: str, message: str, *, offset: int | None = None, recovery: str = _TRUSTED, severity: str = ERROR
     ) -> None:
-        """Report an entry. After a few, `finish` reports only their number."""
+        """Report a wrong entry. Beyond the first few, `finish` reports only their number."""
         self.is_wrong = True
         self._wrong += 1
         if self._wrong <= _SHOWN_MAX:
@@ -119,7 +119,7 @@ class TimeIndexCheck(IndexCheck):
         super().finish(is_pending, is_clean, segment_size)
         if not self.is_missing and not self.is_wrong and self._last_entry < self._highest:
             if is_pending:
-                return  # the last entry is added at the roll or the close
+                return  # the last entry is added on roll or close
             message = f"the highest timestamp of the segment, {self._highest}, has no entry"
             recovery = "none: retention by time uses the timestamp of the last entry"
             self.wrong("time_index_incomplete", message, recovery=recovery, severity=WARNING)

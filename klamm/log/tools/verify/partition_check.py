@@ -69,7 +69,7 @@ class PartitionCheck:
         self._checked = PartitionChecked()
         self._epochs: list[
             tuple[int, int, int]
-        ] = []  # epoch, offset of its first batch, next offset after the batch before
+        ] = []  # (epoch, offset of its first batch, end offset of the batch before)
         self._batch_end = 0
         """The next offset after the last batch. After compaction, the next segment can begin at a higher one."""
         self._raised: tuple[str, int, int] | None = None
@@ -183,7 +183,7 @@ class PartitionCheck:
             self._raised = None
 
     def _epoch_between(self, offset: int, low: int, high: int) -> int:
-        """The epoch of `offset`, between those of its neighbours: the one in the checkpoint if that fits."""
+        """Return the epoch at `offset` according to the checkpoint if it is within [low, high], or else `low`."""
         path = f"{self._directory}/{epoch_checkpoint.FILE}"
         try:
             known = LeaderEpochs.decode(self._disk.read(path), path).epoch_for(offset)
@@ -230,7 +230,7 @@ class PartitionCheck:
                 continue
             if start is None:
                 if first >= settings.recovery_point and not settings.is_clean:
-                    continue  # the file is written at flushes; a start reads the rest from the batches
+                    continue  # the file is written on flush, and startup reads the rest from the batches
                 message = f"epoch {epoch} is missing, the batches have it from offset {first} on"
                 self._wrong_epochs(path, ERROR, "epochs_mismatch", message, "none", first)
             elif not (start <= first and (start >= previous_end or previous_end <= checked.start_offset)):

@@ -28,7 +28,7 @@ _TRUSTED: Final = (
 
 
 class ProducerCheck:
-    """The replay of one log. It gets segments and batches in order. Files in `wrong` must be rebuilt."""
+    """Replays one log, whose segments and batches are passed in order. The files in `wrong` must be rebuilt."""
 
     def __init__(self, disk: Disk, directory: str, names: list[str], start_offset: int, report: Report) -> None:
         self._disk = disk
@@ -87,7 +87,7 @@ class ProducerCheck:
                 self._wrong(ERROR, "txn_index_mismatch", path, message, _txn_recovery(), row.last_offset)
 
     def finish(self) -> None:
-        """The log was read to its end; check the snapshots there and after it."""
+        """Check the snapshots at and beyond the log end, after the last batch."""
         for offset in self._snapshots:
             if offset <= self._next_offset:
                 self._check_snapshot(offset)
@@ -126,7 +126,7 @@ class ProducerCheck:
             self._mismatch(path, offset, f"producers that never wrote: {', '.join(map(str, sorted(seen)))}")
 
     def _missing(self, path: str, offset: int, replayed: ProducerStateEntry) -> None:
-        """Inactive producers are forgotten (`producer.id.expiration.ms`), but not during a transaction."""
+        """Report a producer that a snapshot lacks if its transaction is open. Other producers may have expired."""
         if replayed.current_txn_first_offset >= 0:
             message = f"producer {replayed.producer_id} is missing, but has an open transaction"
             self._wrong(ERROR, "snapshot_mismatch", path, message, _TRUSTED, offset)
@@ -144,7 +144,7 @@ def _txn_recovery() -> str:
 
 
 def _difference(entry: ProducerStateEntry, replayed: ProducerStateEntry) -> str | None:
-    """The first difference between a producer in a snapshot and in the log."""
+    """Describe the first difference between a producer's snapshot entry and its replayed state, or return None."""
     for name in ("producer_epoch", "coordinator_epoch", "current_txn_first_offset", "last_sequence", "last_offset"):
         theirs, ours = getattr(entry, name), getattr(replayed, name)
         if theirs != ours:

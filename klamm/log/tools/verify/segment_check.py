@@ -34,7 +34,9 @@ class Segment(NamedTuple):
     next_base_offset: int
     """Where the next segment begins; OFFSET_MAX for the last one."""
     is_reread: bool
-    """Whether the next start reads it and finds the damage: after an unclean shutdown, from the recovery point on."""
+    """Whether the next startup recovers this segment, as it does from the recovery point on after an
+    unclean shutdown.
+    """
     is_clean: bool
     is_running: bool
     """Whether a broker is using the directory."""
@@ -46,9 +48,9 @@ class Segment(NamedTuple):
 
     @property
     def is_index_pending(self) -> bool:
-        """Whether its indexes may not be written yet: after a roll this takes a moment.
+        """Whether the segment's indexes may legitimately be unwritten, as they are for a moment after a roll.
 
-        Since 4.4 Kafka does not complete those of the metadata log when it stops.
+        Since 4.4, Kafka does not complete the metadata log's indexes at shutdown.
         """
         if self.is_active and self.directory.rpartition("/")[2].startswith(METADATA_TOPIC):
             return True
@@ -74,9 +76,9 @@ def check_segment(
     on_batch: Callable[[BatchAt], None],
     progress: Callable[[int], None] | None = None,
 ) -> SegmentChecked:
-    """`expected` is the next offset after the previous segments. `on_batch` gets each valid batch and its position.
+    """Check a segment and its indexes, and report all findings. Raises OSError.
 
-    Raises OSError.
+    `expected` is the end offset of the previous segments. `on_batch` is called with each valid batch and its position.
     """
     path = segment.path()
     indexes = (
@@ -118,7 +120,7 @@ def check_segment(
 
 
 def _reason(step: BatchAt | Unreadable, segment: Segment, expected: int) -> tuple[str, str] | None:
-    """(code, text) of what is wrong with a batch; None for a valid one in its place."""
+    """Return (code, message) for what is wrong with a batch, or None if it is valid and in order."""
     if isinstance(step, Unreadable):
         return ("torn_batch" if step.is_torn else "unreadable", step.error)
     batch = step.batch
@@ -137,9 +139,9 @@ def _reason(step: BatchAt | Unreadable, segment: Segment, expected: int) -> tupl
 
 
 def _odd_offset(file: File, step: BatchAt | Unreadable, segment: Segment, expected: int) -> tuple[str, str] | None:
-    """A gap before a batch that the next batch does not continue: the base offset of this one is wrong.
+    """Detect a corrupt base offset: the batch skips ahead, but the next batch continues from before the gap.
 
-    No checksum covers that field. If it were used, all later batches would be out of order.
+    No checksum covers that field. Trusting it would make all later batches look out of order.
     """
     if not isinstance(step, BatchAt) or step.batch.base_offset == expected:
         return None
@@ -154,7 +156,7 @@ def _odd_offset(file: File, step: BatchAt | Unreadable, segment: Segment, expect
 
 
 def unreadable_records(batch: Batch) -> str | None:
-    """Why the records of a batch with a valid CRC cannot be read or contradict its header; None if they can."""
+    """Return why the records of a batch with a valid CRC are unreadable or contradict its header, or None."""
     last, highest, count = batch.base_offset - 1, records.NO_TIMESTAMP, 0
     try:
         for record in records.iter_records(batch):
@@ -172,7 +174,7 @@ def unreadable_records(batch: Batch) -> str | None:
 
 
 def _damage(file: File, segment: Segment, step: BatchAt | Unreadable, expected: int, reason: str) -> Damage:
-    """Where the damage ends: with the batch if a valid one follows it, else with the next valid batch."""
+    """Measure the damaged range that starts at `step`. It ends where the next valid batch begins."""
     size = file.size()
     if isinstance(step, BatchAt) and _is_followed_well(file, step, expected, segment):
         end: int | None = step.end
@@ -214,7 +216,7 @@ def _finding(segment: Segment, damage: Damage, code: str, size: int) -> Finding:
 
 
 def _is_preallocated(file: File, damage: Damage) -> bool:
-    """Whether there are only zeros: `preallocate` creates a segment with its maximum size."""
+    """Return whether the damaged range is all zeros, as in a segment that `preallocate` created at full size."""
     position = damage.position
     while position < damage.end:
         data = file.pread(_PIECE_BYTES, position)
