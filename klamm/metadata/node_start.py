@@ -177,8 +177,8 @@ def read_bootstrap_records(log_dirs: LogDirs, settings: MetadataSettings) -> Seq
     """
     directory = metadata_directory(log_dirs, settings.metadata_dir).path
     for path in (bootstrap_snapshot(directory), f"{directory}/{BOOTSTRAP_FILE}"):
-        if log_dirs.disk.exists(path) and (found := decode_snapshot(log_dirs.disk.read(path), path).records):
-            return found
+        if log_dirs.disk.exists(path) and (bootstrap := decode_snapshot(log_dirs.disk.read(path), path).records):
+            return bootstrap
     return bootstrap_records()
 
 

@@ -95,11 +95,11 @@ def decode_record(value: bytes | None) -> tuple[Message, int]:
         raise ProtocolError("a metadata record has no value")
     try:
         frame, type_id, version = value[:3]
-        at = 3
+        position = 3
         if frame | type_id | version > 127:  # longer varints, which are not used so far
-            frame, at = read_uvarint(value, 0)
-            type_id, at = read_uvarint(value, at)
-            version, at = read_uvarint(value, at)
+            frame, position = read_uvarint(value, 0)
+            type_id, position = read_uvarint(value, position)
+            version, position = read_uvarint(value, position)
     except (IndexError, ValueError):
         raise ProtocolError(f"a metadata record of {len(value)} bytes is incomplete") from None
     if frame != FRAME_VERSION:
@@ -110,7 +110,7 @@ def decode_record(value: bytes | None) -> tuple[Message, int]:
     low, high = cls.__schema__.versions
     if not low <= version <= high:
         raise ProtocolError(f"{cls.__name__} has unknown version {version}; supported are {low} to {high}")
-    return cls.decode_from(value, at, version)[0], version
+    return cls.decode_from(value, position, version)[0], version
 
 
 def data_batch(

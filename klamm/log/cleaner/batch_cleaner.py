@@ -168,14 +168,14 @@ class BatchCleaner:
         base_offset, attributes, count = header[0], header[5], header[12]
         last_offset = base_offset + header[6]
         is_control = attributes & CONTROL != 0
-        may_go = False
+        is_discardable = False
         if is_control:
-            may_go = self._end_transaction(data, position, header)
+            is_discardable = self._end_transaction(data, position, header)
         elif attributes & TRANSACTIONAL:
-            may_go = self.transactions.is_aborted(header[9], last_offset)
+            is_discardable = self.transactions.is_aborted(header[9], last_offset)
         horizon_ms = header[7] if attributes & DELETE_HORIZON else None
-        is_over = horizon_ms is not None and self._has_passed(horizon_ms)
-        drops_all = may_go and (not is_control or is_over)
+        is_past_horizon = horizon_ms is not None and self._has_passed(horizon_ms)
+        drops_all = is_discardable and (not is_control or is_past_horizon)
         stays_empty = last_offset == self._last_offset or (
             header[9] in self._producers and self._is_last_of_producer(header)
         )
@@ -191,9 +191,11 @@ class BatchCleaner:
         if is_control:
             kept = kept_records(body, start, end, count, base_offset, _everything, -1, True)
         else:
-            kept = kept_records(body, start, end, count, base_offset, self._lookup, self._latest_offset, not is_over)
+            kept = kept_records(
+                body, start, end, count, base_offset, self._lookup, self._latest_offset, not is_past_horizon
+            )
             stats.invalid_messages += kept.keyless
-        return self._stands_for(header, body, kept, horizon_ms, stays_empty, is_control and may_go)
+        return self._stands_for(header, body, kept, horizon_ms, stays_empty, is_control and is_discardable)
 
     def _has_passed(self, horizon_ms: int) -> bool:
         """Return whether a delete horizon has passed, counting the clock advances made since the horizon was set."""
@@ -244,15 +246,15 @@ class BatchCleaner:
         """
         with memoryview(data) as view:
             batch = records.validate_batch(view[position : position + size])
-            found = list(records.iter_records(batch))
-        self._stats.messages_read += len(found)
-        for record in found:
+            messages = list(records.iter_records(batch))
+        self._stats.messages_read += len(messages)
+        for record in messages:
             if record.offset > self._latest_offset or (
                 record.key is not None
                 and self._lookup(map_key(record.key), -1) <= record.offset
                 and (record.value is not None or self.keeps_legacy_tombstones)
             ):
-                self._stats.messages_written += len(found)
+                self._stats.messages_written += len(messages)
                 return None
         return b""
 

@@ -88,7 +88,7 @@ class Candidates:
     def _find_due(self, now_ms: int) -> Iterator[None]:
         metrics = self._metrics
         metrics.last_run_ms = self._checked_ms = now_ms
-        found: list[tuple[float, TopicPartition, PartitionLog]] = []
+        due: list[tuple[float, TopicPartition, PartitionLog]] = []
         max_ratio, max_delay_ms = 0.0, 0
         for key, log in list(self._log_dirs.logs.items()):
             if not self.is_cleanable(key, log):
@@ -99,9 +99,9 @@ class Candidates:
                 continue
             max_ratio, max_delay_ms = max(max_ratio, dirt.ratio), max(max_delay_ms, dirt.delay_ms)
             if is_due(log, dirt):
-                found.append((dirt.ratio, key, log))
-        found.sort(key=lambda one: -one[0])
-        self._due = deque((key, log) for _, key, log in found)
+                due.append((dirt.ratio, key, log))
+        due.sort(key=lambda one: -one[0])
+        self._due = deque((key, log) for _, key, log in due)
         metrics.max_dirty_percent = int(100 * max_ratio)
         metrics.max_compaction_delay_secs = max_delay_ms // 1000
 
@@ -185,10 +185,10 @@ class CleanOffsets(dict["TopicPartition", int]):
     def of_directory(self, log_dir: LogDir) -> dict[TopicPartition, int]:
         """Return the entries for a directory's checkpoint file, lowering any offset beyond its log's end offset."""
         self.read()
-        found = {}
+        offsets = {}
         for key, offset in self.items():
             log = self._log_dirs.logs.get(key)
             if log is not None and log.log_dir is log_dir:
-                found[key] = min(offset, log.log_end_offset)
-        self.update(found)
-        return found
+                offsets[key] = min(offset, log.log_end_offset)
+        self.update(offsets)
+        return offsets

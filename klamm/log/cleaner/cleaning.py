@@ -245,9 +245,9 @@ class _Mapper:
                             put_keys(body, first, after, count, header[0], offset_map.offsets)
                             room -= count
                         elif header[0] >= start_offset and len(offset_map) + count <= offset_map.capacity:
-                            found: dict[bytes, int] = {}
-                            put_keys(body, first, after, count, header[0], found)
-                            offset_map.put_all(found)
+                            batch_offsets: dict[bytes, int] = {}
+                            put_keys(body, first, after, count, header[0], batch_offsets)
+                            offset_map.put_all(batch_offsets)
                             room = offset_map.room
                         else:
                             for delta, key in iter_keys(body, first, after, count):
@@ -278,9 +278,9 @@ class _Mapper:
     def _put_legacy(self, data: bytes, position: int, size: int) -> None:
         with memoryview(data) as view:
             batch = records.validate_batch(view[position : position + size])
-            found = list(records.iter_records(batch))
-        for record in found:
+            messages = list(records.iter_records(batch))
+        for record in messages:
             self._put_one(None if record.key is None else map_key(record.key), record.offset)
-        self._stats.map_messages_read += len(found)
+        self._stats.map_messages_read += len(messages)
         if batch.last_offset >= self._start_offset:
             self._map.latest_offset = batch.last_offset

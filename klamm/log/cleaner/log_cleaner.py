@@ -123,9 +123,9 @@ class Cleaning:
         log = self.log
         if log.truncation.cuts:
             return False
-        there = {segment.base_offset: segment for segment in log.segments}
+        current = {segment.base_offset: segment for segment in log.segments}
         return all(
-            there.get(base_offset) is segment and segment.size == size and segment is not log.active_segment
+            current.get(base_offset) is segment and segment.size == size and segment is not log.active_segment
             for base_offset, (segment, size) in self.segments.items()
         )
 
@@ -322,9 +322,9 @@ class LogCleaner:
             return
         self._swept_ms = now_ms
         for key, log in list(self._log_dirs.logs.items()):
-            is_left = True
-            while is_left and log.log_dir.failure is None and self._candidates.is_cleanable(key, log):
-                is_left = self._delete_of(log, now_ms)
+            has_more = True
+            while has_more and log.log_dir.failure is None and self._candidates.is_cleanable(key, log):
+                has_more = self._delete_of(log, now_ms)
                 yield
 
     @staticmethod

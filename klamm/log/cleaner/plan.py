@@ -168,7 +168,7 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
     CorruptIndex.
     """
     config, directory, advances = log.config, log.directory, log.log_dir.ages.advances
-    there = [(segment.base_offset, segment.size) for segment in log.segments]
+    segments = [(segment.base_offset, segment.size) for segment in log.segments]
     sealed = [segment.txn_index.reader() for segment in log.segments if segment is not log.active_segment]
     growing = log.active_segment.txn_index.entries.copy()
     entries = list(log.producers.producers.values())
@@ -176,7 +176,7 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
     def make() -> CleaningPlan:
         return CleaningPlan(
             directory=directory,
-            segments=[PlannedSegment(*segment) for segment in there if segment[0] < dirt.upper_bound_offset],
+            segments=[PlannedSegment(*segment) for segment in segments if segment[0] < dirt.upper_bound_offset],
             first_dirty_offset=dirt.first_dirty_offset,
             upper_bound_offset=dirt.upper_bound_offset,
             aborted=[txn for read in sealed for txn in read()] + growing,

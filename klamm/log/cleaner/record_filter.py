@@ -17,15 +17,15 @@ from klamm.tuples import NamedTuple
 def iter_keys(data: bytes, position: int, end: int, count: int) -> Iterator[tuple[int, bytes | None]]:
     """Yield (offset delta, key) for each of `count` records. The key is None or in the form of `map_key`."""
     for _ in range(count):
-        size, at = read_varint(data, position)
-        position = at + size
-        _, at = read_varlong(data, at + 1)
-        delta, at = read_varint(data, at)
-        size, at = read_varint(data, at)
+        size, cursor = read_varint(data, position)
+        position = cursor + size
+        _, cursor = read_varlong(data, cursor + 1)
+        delta, cursor = read_varint(data, cursor)
+        size, cursor = read_varint(data, cursor)
         if size < 0:
             yield delta, None
         else:
-            key = data[at : at + size]
+            key = data[cursor : cursor + size]
             yield delta, key if size <= KEY_BYTES_MAX else long_key(key)
     _check_end(position, end)
 
@@ -35,32 +35,32 @@ def put_keys(data: bytes, position: int, end: int, count: int, base_offset: int,
     for _ in range(count):
         byte = data[position]
         if byte < 128:
-            at = position + 2  # after the attributes
+            cursor = position + 2  # after the attributes
             position += 1 + (byte >> 1)
         else:
-            byte, at = read_varint(data, position)
-            position = at + byte
-            at += 1
-        while data[at] > 127:
-            at += 1
-        byte = data[at + 1]
+            byte, cursor = read_varint(data, position)
+            position = cursor + byte
+            cursor += 1
+        while data[cursor] > 127:
+            cursor += 1
+        byte = data[cursor + 1]
         if byte < 128:
             offset = base_offset + (byte >> 1)
-            at += 2
+            cursor += 2
         else:
-            byte, at = read_varint(data, at + 1)
+            byte, cursor = read_varint(data, cursor + 1)
             offset = base_offset + byte
-        byte = data[at]
+        byte = data[cursor]
         if byte < 128:
             if not byte & 1:
-                at += 1
-                offsets[data[at : at + (byte >> 1)]] = offset
+                cursor += 1
+                offsets[data[cursor : cursor + (byte >> 1)]] = offset
         else:
-            byte, at = read_varint(data, at)
+            byte, cursor = read_varint(data, cursor)
             if byte > KEY_BYTES_MAX:
-                offsets[long_key(data[at : at + byte])] = offset
+                offsets[long_key(data[cursor : cursor + byte])] = offset
             elif byte >= 0:
-                offsets[data[at : at + byte]] = offset
+                offsets[data[cursor : cursor + byte]] = offset
     _check_end(position, end)
 
 
@@ -98,37 +98,37 @@ def kept_records(
         start = position
         byte = data[position]
         if byte < 128:
-            at = position + 2
+            cursor = position + 2
             position += 1 + (byte >> 1)
         else:
-            byte, at = read_varint(data, position)
-            position = at + byte
-            at += 1
-        while data[at] > 127:
-            at += 1
-        byte = data[at + 1]
+            byte, cursor = read_varint(data, position)
+            position = cursor + byte
+            cursor += 1
+        while data[cursor] > 127:
+            cursor += 1
+        byte = data[cursor + 1]
         if byte < 128:
             offset = base_offset + (byte >> 1)
-            at += 2
+            cursor += 2
         else:
-            byte, at = read_varint(data, at + 1)
+            byte, cursor = read_varint(data, cursor + 1)
             offset = base_offset + byte
-        byte = data[at]
+        byte = data[cursor]
         if byte < 128 and not byte & 1:
-            at += 1
-            after = at + (byte >> 1)
-            latest = lookup(data[at:after], -1)
+            cursor += 1
+            after = cursor + (byte >> 1)
+            latest = lookup(data[cursor:after], -1)
         else:
-            size, at = read_varint(data, at)
+            size, cursor = read_varint(data, cursor)
             if size < 0:
                 if offset > latest_offset:
                     keep(start)
-                    has_tombstone = has_tombstone or data[at] == 1
+                    has_tombstone = has_tombstone or data[cursor] == 1
                 else:
                     keyless += 1
                 continue
-            after = at + size
-            key = data[at:after]
+            after = cursor + size
+            key = data[cursor:after]
             latest = lookup(key if size <= KEY_BYTES_MAX else long_key(key), -1)
         if offset > latest_offset:
             keep(start)
@@ -163,7 +163,7 @@ def rewritten(
     parts: list[bytes] = []
     for start in starts:
         size, body = read_varint(data, start)
-        delta, at = read_varlong(data, body + 1)
+        delta, cursor = read_varlong(data, body + 1)
         timestamp = base_timestamp + delta if fixed_timestamp is None else fixed_timestamp
         if new_base is None:
             new_base = timestamp
@@ -174,7 +174,7 @@ def rewritten(
             parts.append(data[start : body + size])
         else:
             stamp = write_varint(new_delta)
-            parts += (write_varint(size - (at - body - 1) + len(stamp)), data[body : body + 1], stamp)
-            parts.append(data[at : body + size])
+            parts += (write_varint(size - (cursor - body - 1) + len(stamp)), data[body : body + 1], stamp)
+            parts.append(data[cursor : body + size])
     assert new_base is not None
     return b"".join(parts), new_base, max_timestamp

@@ -35,11 +35,11 @@ class CleanedTransactions:
     def is_aborted(self, producer_id: int, last_offset: int) -> bool:
         """Record a transactional data batch, and return whether its transaction was aborted."""
         self._begin_up_to(last_offset)
-        found = self._ongoing.get(producer_id)
-        if found is None:
+        ongoing = self._ongoing.get(producer_id)
+        if ongoing is None:
             self._committed.add(producer_id)
             return False
-        self._ongoing[producer_id] = found[0], True
+        self._ongoing[producer_id] = ongoing[0], True
         return True
 
     def end_abort(self, producer_id: int, last_offset: int) -> bool:

@@ -101,13 +101,13 @@ class DirectoryScan:
                 take_offline(directory, error)
         self.plans = [plan for plan in self.plans if plan.directory.failure is None]
         self._has_offline = len(self.plans) < len(directories)
-        self._returning = [found[0] for found in self._strays.values() if self._is_only_copy(found)]
+        self._returning = [strays[0] for strays in self._strays.values() if self._is_only_copy(strays)]
 
     @property
     def present(self) -> set[TopicPartition]:
         """The partitions that have a directory."""
         keys = {parsed[:2] for plan in self.plans for _, parsed in plan.names if not parsed.suffix}
-        return keys | {found.key for found in (*self._moved, *self._returning)}
+        return keys | {entry.key for entry in (*self._moved, *self._returning)}
 
     def _read(self, directory: LogDir, is_clean: bool) -> None:
         disk = directory.disk
@@ -138,33 +138,33 @@ class DirectoryScan:
             else:
                 plan.names.append((name, parsed))
 
-    def _add_suffixed(self, found: _Found) -> None:
-        directory, suffix = found.plan.directory, found.parsed.suffix
+    def _add_suffixed(self, entry: _Found) -> None:
+        directory, suffix = entry.plan.directory, entry.parsed.suffix
         if suffix == FUTURE_SUFFIX and self.assigned_directory is not None:
-            if self._home_of(found) == self._ids[directory.path]:
-                self._moved.append(found)
+            if self._home_of(entry) == self._ids[directory.path]:
+                self._moved.append(entry)
             else:
-                found.plan.names.append((found.name, found.parsed))
+                entry.plan.names.append((entry.name, entry.parsed))
             return
-        self._others.append(found)
+        self._others.append(entry)
         if suffix == STRAY_SUFFIX:
             try:
-                if self._home_of(found) is not None and has_records(directory.disk, found.path):
-                    self._strays.setdefault(found.key, []).append(found)
+                if self._home_of(entry) is not None and has_records(directory.disk, entry.path):
+                    self._strays.setdefault(entry.key, []).append(entry)
             except OSError as error:
-                _logger.warning("cannot read %s: %s", found.path, error)
+                _logger.warning("cannot read %s: %s", entry.path, error)
 
-    def _home_of(self, found: _Found) -> bytes | None:
+    def _home_of(self, entry: _Found) -> bytes | None:
         """Return the id of the log directory that the metadata assigns to this partition and topic id, or None."""
-        topic_id = topic_id_of(found.plan.directory.disk, found.path)
+        topic_id = topic_id_of(entry.plan.directory.disk, entry.path)
         if topic_id is None or self.assigned_directory is None:
             return None
-        return self.assigned_directory(*found.key, topic_id)
+        return self.assigned_directory(*entry.key, topic_id)
 
     def _is_only_copy(self, strays: list[_Found]) -> bool:
         """Return whether a stray is the only copy of its partition's records. An offline directory may hold another."""
         first = strays[0]
-        if len(strays) > 1 or self._has_offline or any(found.key == first.key for found in self._moved):
+        if len(strays) > 1 or self._has_offline or any(entry.key == first.key for entry in self._moved):
             return False
         paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
@@ -176,10 +176,10 @@ class DirectoryScan:
         """
         for plan in self.plans:
             disk = plan.directory.disk
-            for found in [_Found(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix]:
-                if disk.exists(f"{found.path}/{REFILLING}") and not has_records(disk, found.path):
-                    plan.names.remove((found.name, found.parsed))
-                    self._dropped.append(found)
+            for entry in [_Found(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix]:
+                if disk.exists(f"{entry.path}/{REFILLING}") and not has_records(disk, entry.path):
+                    plan.names.remove((entry.name, entry.parsed))
+                    self._dropped.append(entry)
 
     def had_records(self, key: TopicPartition) -> bool:
         """Return whether the checkpoints suggest that a partition whose directory is missing had records."""
@@ -188,35 +188,35 @@ class DirectoryScan:
                 if plan.recovery_points.get(key, 0) > 0 or plan.high_watermarks.get(key, 0) > 0:
                     return True
             # After a crash the offset may be too low, and the entry may be that of a deleted topic with this name.
-            elif key in plan.high_watermarks and not any(found.key == key for found in self._others):
+            elif key in plan.high_watermarks and not any(entry.key == key for entry in self._others):
                 return True
         return False
 
     def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
         """Finish interrupted deletions and moves, restore strays, and return what to load. Raises LogDirError."""
-        returning = {found.path for found in self._returning}
-        for found in self._others:
-            if found.path not in returning:
-                resume(found.plan.directory, found.name, found.parsed, delete_delay_ms)
-        dropped = {found.path for found in self._dropped}
-        for found in (*self._emptied, *self._dropped):
+        returning = {entry.path for entry in self._returning}
+        for entry in self._others:
+            if entry.path not in returning:
+                resume(entry.plan.directory, entry.name, entry.parsed, delete_delay_ms)
+        dropped = {entry.path for entry in self._dropped}
+        for entry in (*self._emptied, *self._dropped):
             try:
-                if found.path in dropped:
-                    begin_delete(found.plan.directory, found.name, *found.key, delete_delay_ms)
+                if entry.path in dropped:
+                    begin_delete(entry.plan.directory, entry.name, *entry.key, delete_delay_ms)
                 else:
-                    make_stray(found.plan.directory, found.name, *found.key, "has lost its segments")
+                    make_stray(entry.plan.directory, entry.name, *entry.key, "has lost its segments")
             except OSError as error:
-                take_offline(found.plan.directory, error)
-        for found in self._moved:
-            self._take_place(found, "the metadata has the replica in this directory", delete_delay_ms)
-        for found in self._returning:
-            found.plan.unchecked.add(found.key)
-            self._take_place(found, "it has the only records of a replica of this node", delete_delay_ms)
+                take_offline(entry.plan.directory, error)
+        for entry in self._moved:
+            self._take_place(entry, "the metadata has the replica in this directory", delete_delay_ms)
+        for entry in self._returning:
+            entry.plan.unchecked.add(entry.key)
+            self._take_place(entry, "it has the only records of a replica of this node", delete_delay_ms)
         return [plan for plan in self.plans if plan.directory.failure is None]
 
-    def _take_place(self, found: _Found, reason: str, delete_delay_ms: int) -> None:
+    def _take_place(self, entry: _Found, reason: str, delete_delay_ms: int) -> None:
         """Make a future or stray directory the replica's log, and delete the log that it replaces."""
-        topic, partition = found.key
+        topic, partition = entry.key
         old = f"{topic}-{partition}", PartitionName(topic, partition)
         for other in self.plans:
             if old in other.names:
@@ -226,10 +226,10 @@ class DirectoryScan:
                 except OSError as error:
                     take_offline(other.directory, error)
         try:
-            promote(found.plan.directory, found.name, found.parsed, reason)
-            found.plan.names.append(old)
+            promote(entry.plan.directory, entry.name, entry.parsed, reason)
+            entry.plan.names.append(old)
         except OSError as error:
-            take_offline(found.plan.directory, error)
+            take_offline(entry.plan.directory, error)
 
 
 def _has_segment(disk: Disk, path: str) -> bool:

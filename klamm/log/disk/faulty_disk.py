@@ -204,11 +204,11 @@ class FaultyDisk(DiskFaults):
 
     def make_directory(self, path: str) -> None:
         with self._mutex:
-            at = ""
+            prefix = ""
             for name in path.strip("/").split("/"):
-                parent, at = self._directory(at), f"{at}/{name}"
-                if self._node(at) is None:
-                    self.enter("make_directory", at)
+                parent, prefix = self._directory(prefix), f"{prefix}/{name}"
+                if self._node(prefix) is None:
+                    self.enter("make_directory", prefix)
                     self._names.change((parent, name, DirectoryNode()))
             self._directory(path)
 

@@ -128,8 +128,8 @@ class LogDir:
             missing.append(path)
             path = posixpath.dirname(path)
         self.disk.make_directory(self.path)
-        for made in missing:
-            self.disk.fsync_directory(posixpath.dirname(made) or ".")
+        for created in missing:
+            self.disk.fsync_directory(posixpath.dirname(created) or ".")
 
     def release(self) -> None:
         """Release the lock and cancel all timers.

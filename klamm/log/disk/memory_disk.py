@@ -35,8 +35,8 @@ class _Node:
         return max(self._size, len(self.data))
 
     def read(self, position: int = 0, size: int = 1 << 62) -> bytes:
-        found = bytes(memoryview(self.data)[position : position + size])
-        return found.ljust(min(position + size, self._size) - position, b"\0") if self._size else found
+        content = bytes(memoryview(self.data)[position : position + size])
+        return content.ljust(min(position + size, self._size) - position, b"\0") if self._size else content
 
     def copy(self) -> _Node:
         other = _Node(self.data)

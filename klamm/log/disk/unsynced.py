@@ -221,15 +221,15 @@ class Names:
 
     def files(self) -> list[FileNode]:
         """Return every file that is linked in the tree, once."""
-        found: dict[int, FileNode] = {}
+        files: dict[int, FileNode] = {}
         waiting: list[Node] = [self.root]
         while waiting:
             node = waiting.pop()
             if isinstance(node, DirectoryNode):
                 waiting += node.names.values()
             else:
-                found[id(node)] = node
-        return list(found.values())
+                files[id(node)] = node
+        return list(files.values())
 
 
 def _apply_to_names(step: Step) -> None:

@@ -116,11 +116,11 @@ class LogReader:
             following = self._segments.after(segment)
             upper_bound = following.base_offset if following is not None else log_end_offset
         aborted: list[AbortedTxn] = []
-        at: LogSegment | None = segment
-        while at is not None:
-            rows, is_complete = at.txn_index.collect(offset, upper_bound)
+        current: LogSegment | None = segment
+        while current is not None:
+            rows, is_complete = current.txn_index.collect(offset, upper_bound)
             aborted += rows
             if is_complete:
                 break
-            at = self._segments.after(at)
+            current = self._segments.after(current)
         return aborted

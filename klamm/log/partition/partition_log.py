@@ -211,11 +211,11 @@ class PartitionLog:
         except struct.error:
             raise validation.NotOneBatch(f"the append has {size} bytes and no record batch") from None
         if origin == validation.CLIENT:
-            is_right = is_ordinary(batches, header, config, now_ms)
+            is_valid = is_ordinary(batches, header, config, now_ms)
         else:  # a coordinator has built the batch itself
             is_whole = header[1] + 12 == size <= config.max_message_bytes
-            is_right = origin == validation.COORDINATOR and is_whole and not config.is_log_append_time
-        if not is_right:
+            is_valid = origin == validation.COORDINATOR and is_whole and not config.is_log_append_time
+        if not is_valid:
             batches = validation.prepare(batches, origin, config, now_ms, at_once=at_once)
             size = len(batches)
             header = _UNPACK(batches)
@@ -340,16 +340,16 @@ class PartitionLog:
         now_ms = self.log_dir.clock.time_ms()
         written = None
         segment = self.active_segment
-        begin = at = 0  # the batches in between are added to the segment, but not written yet
+        begin = counted = 0  # the batches in between are added to the segment, but not written yet
         position, first_offset, end_offset = segment.size, valid[0].base_offset, self.next_offset
         _ = segment.file  # fails before anything changes if no file descriptor is free
         try:
             for batch in valid:
                 size, last_offset, max_timestamp = batch.size_bytes, batch.last_offset, batch.max_timestamp
                 if self._must_roll(size, last_offset, max_timestamp, now_ms):
-                    if at > begin:
-                        written = self._write(segment, position, data[begin:at], at - begin, end_offset)
-                        begin, position, first_offset = at, segment.size, end_offset  # the roll may fail
+                    if counted > begin:
+                        written = self._write(segment, position, data[begin:counted], counted - begin, end_offset)
+                        begin, position, first_offset = counted, segment.size, end_offset  # the roll may fail
                     segment = self.roll(batch.base_offset)
                     position, first_offset = segment.size, batch.base_offset
                 if batch.partition_leader_epoch != self.epochs.latest_epoch:
@@ -360,9 +360,9 @@ class PartitionLog:
                     self._note_batch(
                         batch.view, batch.attributes, *producer, batch.base_offset, last_offset, max_timestamp
                     )
-                at += size
+                counted += size
                 end_offset = batch.next_offset
-            written = self._write(segment, position, data[begin:at], at - begin, end_offset) or written
+            written = self._write(segment, position, data[begin:counted], counted - begin, end_offset) or written
         except Exception as error:
             if isinstance(error, OSError) or self.log_dir.failure is not None:
                 raise

@@ -109,13 +109,13 @@ def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_m
     if latest > INT64_MAX:
         latest = INT64_MAX
     if not codec:
-        found = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, config.is_compact, True)
+        result = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, config.is_compact, True)
     elif size <= SMALL_BYTES and (data := open_small(codec, batch[HEADER_SIZE:])) is not None:
         length_max = config.max_decompressed_message_bytes
-        found = walk(data, 0, 0, count, base_ms, earliest, latest, config.is_compact, False, length_max)
+        result = walk(data, 0, 0, count, base_ms, earliest, latest, config.is_compact, False, length_max)
     else:
         return False
-    return found[0] == SOUND and found[3] == max_ms
+    return result[0] == SOUND and result[3] == max_ms
 
 
 def open_small(codec: int, payload: RecordBytes) -> bytes | None:
@@ -155,11 +155,11 @@ def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
         limit = REBUILT_AT_ONCE_BYTES if is_rebuilt else OPENED_AT_ONCE_BYTES
         # zstd decompresses in tiny steps if the limit is low. Stopping here is faster.
         is_zstd = batch.compression == compression.ZSTD
-        room: bytearray | mmap.mmap = bytearray()
+        buffer: bytearray | mmap.mmap = bytearray()
     else:
         limit, is_zstd = compression.DECOMPRESSED_SIZE_BYTES_MAX, False
         # Only pages that are written to use memory. Freeing a large bytes object would block other threads.
-        room = SYSTEM.reserve_memory(limit)
+        buffer = SYSTEM.reserve_memory(limit)
     size = 0
     try:
         limit_of_codec = compression.DECOMPRESSED_SIZE_BYTES_MAX if is_zstd else limit
@@ -167,10 +167,10 @@ def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
             begin, size = size, size + len(part)
             if size > limit:
                 raise TakesLong
-            room[begin:size] = part
+            buffer[begin:size] = part
     except compression.DecompressedTooLarge:
         raise TakesLong if at_once else OpensTooLarge from None
-    return memoryview(room)[:size]
+    return memoryview(buffer)[:size]
 
 
 def _check(

@@ -83,9 +83,9 @@ def open_log(
     now_ms = log_dir.clock.time_ms()
     forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
     offsets = recovery_point, log_start_offset, cleaned_offset
-    found = _load(disk, directory, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
-    segments = found.segments
-    is_new = found.end_offset == segments[0].base_offset
+    loaded = _load(disk, directory, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+    segments = loaded.segments
+    is_new = loaded.end_offset == segments[0].base_offset
     log = PartitionLog(
         log_dir,
         directory,
@@ -94,15 +94,17 @@ def open_log(
         stored_topic_id,
         config,
         Segments(segments),
-        epochs=found.epochs,
-        producers=found.producers,
-        log_start_offset=found.start_offset,
-        log_end_offset=found.end_offset,
-        recovery_point=found.end_offset if is_clean else max(found.start_offset, min(recovery_point, found.end_offset)),
-        snapshot_offset=found.snapshot_offset,
+        epochs=loaded.epochs,
+        producers=loaded.producers,
+        log_start_offset=loaded.start_offset,
+        log_end_offset=loaded.end_offset,
+        recovery_point=loaded.end_offset
+        if is_clean
+        else max(loaded.start_offset, min(recovery_point, loaded.end_offset)),
+        snapshot_offset=loaded.snapshot_offset,
         # After a crash it is not known whether the name of the directory itself is synced.
         has_new_files=is_new or not is_clean,
-        gap_offset=found.gap_offset,
+        gap_offset=loaded.gap_offset,
     )
     log.update_high_watermark(high_watermark)
     log.producers.prune()
@@ -254,13 +256,13 @@ def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> Lead
 def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: Snapshots, start: int) -> None:
     """Rebuild missing indexes, and check the aborted transactions against the batches."""
     known = set(names)
-    for place, segment in enumerate(segments):
+    for index, segment in enumerate(segments):
         stem = file_stem(segment.base_offset)
         if segment.size and not {stem + OFFSET_INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX} <= known:
             _logger.warning("%s: an index is missing; rebuilding both", segment.path)
             segment.rebuild_indexes()
         if stem + TXN_INDEX_SUFFIX in known:
-            check_txn_index(segments, place, snapshots, start)
+            check_txn_index(segments, index, snapshots, start)
 
 
 def _end(segment: LogSegment) -> int:

@@ -49,15 +49,15 @@ def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, produc
     aborted: list[AbortedTxn] = []
     unpack, crc32c, latest_epoch = HEADER.unpack_from, _crc32c(), epochs.latest_epoch
     expected, first_offset, overflows = base_offset, None, False
-    window, have, at, position, since_entry = memoryview(b""), 0, 0, 0, 0
+    window, window_size, cursor, position, since_entry = memoryview(b""), 0, 0, 0, 0
     # Kafka reads no batch whose magic would be the last byte of the file.
     while position < size - records.MAGIC_AT - 1:
-        if have - at < HEADER_SIZE:
+        if window_size - cursor < HEADER_SIZE:
             window = memoryview(file.pread(min(_WINDOW_BYTES, size - position), position))
-            have, at = len(window), 0
-        header: BatchHeader | None = unpack(window, at) if have - at >= HEADER_SIZE else None
+            window_size, cursor = len(window), 0
+        header: BatchHeader | None = unpack(window, cursor) if window_size - cursor >= HEADER_SIZE else None
         if header is None or header[3] != MAGIC:
-            header = _legacy_header(file, window[at:], position, size)
+            header = _legacy_header(file, window[cursor:], position, size)
             if header is None:
                 break
             total = header[1] + LOG_OVERHEAD
@@ -65,13 +65,13 @@ def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, produc
             total = header[1] + LOG_OVERHEAD
             if total < HEADER_SIZE or total > size - position:
                 break
-            if total > have - at:
+            if total > window_size - cursor:
                 read_bytes = min(max(total, _WINDOW_BYTES), size - position, _BATCH_IN_WINDOW_MAX)
                 window = memoryview(file.pread(read_bytes, position))
-                have, at = len(window), 0
+                window_size, cursor = len(window), 0
             if (
-                crc32c(window[at + records.ATTRIBUTES_AT : at + total]) != header[4]
-                if total <= have - at
+                crc32c(window[cursor + records.ATTRIBUTES_AT : cursor + total]) != header[4]
+                if total <= window_size - cursor
                 else _piecewise(file, position + records.ATTRIBUTES_AT, position + total, crc32c) != header[4]
             ):
                 break
@@ -96,11 +96,11 @@ def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, produc
             latest_epoch = header[2]
             epochs.confirm(latest_epoch, base, expected)
         if header[9] >= 0:
-            completed = take_batch(producers, header, window[at : at + total])
+            completed = take_batch(producers, header, window[cursor : cursor + total])
             if completed is not None and completed.is_aborted:
                 aborted.append(aborted_of(producers, completed))
         position += total
-        at += total
+        cursor += total
         expected = last_offset + 1
     time_index.maybe_append(max_timestamp, max_timestamp_offset)
     indexes = offset_index, time_index, since_entry

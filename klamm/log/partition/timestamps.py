@@ -39,11 +39,11 @@ def offset_for_timestamp(log: PartitionLog, timestamp: int, *, goes_on: bool = T
     try:
         for segment in log.segments:
             if segment.max_timestamp >= timestamp:
-                found = _search(segment, timestamp, log.log_start_offset)
+                record = _search(segment, timestamp, log.log_start_offset)
                 following = log.segments.after(segment)
                 # As for reads, batches in the range of the next segment do not count.
-                if found is not None and (following is None or found.offset < following.base_offset):
-                    return found
+                if record is not None and (following is None or record.offset < following.base_offset):
+                    return record
                 if not goes_on:
                     break
     except OSError as error:
@@ -57,9 +57,9 @@ def _search(segment: LogSegment, timestamp: int, start_offset: int) -> Timestamp
         return None
     for position, header in segment.headers(batch[0], segment.written_size):
         if header[8] >= timestamp:
-            found = _first_record(_batch_at(segment, position, header[1] + LOG_OVERHEAD), timestamp, start_offset)
-            if found is not None:
-                return found
+            record = _first_record(_batch_at(segment, position, header[1] + LOG_OVERHEAD), timestamp, start_offset)
+            if record is not None:
+                return record
     return None
 
 
@@ -77,7 +77,7 @@ def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampO
     data = records.payload(batch)
     index = position = 0
     while True:  # the walk stops at the first record above the upper bound
-        verdict, index, position, found, delta = walk(
+        verdict, index, position, record_timestamp, delta = walk(
             data, position, index, batch.count, batch.base_timestamp, INT64_MIN, timestamp - 1, False, True
         )
         if verdict != OUT_OF_TIME:
@@ -85,7 +85,7 @@ def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampO
                 raise records.InvalidRecord(f"record {index} of the batch at offset {batch.base_offset} is malformed")
             return None
         if batch.base_offset + delta >= start_offset:
-            return TimestampOffset(found, batch.base_offset + delta, epoch)
+            return TimestampOffset(record_timestamp, batch.base_offset + delta, epoch)
         index += 1
 
 

@@ -129,8 +129,8 @@ class FileCut:
         disk, path = self._disk, self._path
         with closing(disk.open(path)) as source, closing(disk.open(f"{path}.tmp", create=True)) as copy:
             copy.truncate(0)
-            for at in range(0, position, _COPY_BYTES):
-                copy.pwrite(source.pread(min(_COPY_BYTES, position - at), at), at)
+            for start in range(0, position, _COPY_BYTES):
+                copy.pwrite(source.pread(min(_COPY_BYTES, position - start), start), start)
             copy.fsync()
         self._disk.rename(f"{self._path}.tmp", self._path)
         self._disk.fsync_directory(self._directory)

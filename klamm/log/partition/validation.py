@@ -40,8 +40,8 @@ def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
 
     Raises KafkaError: INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE.
     """
-    found = records.batches(data)
-    batch = next(found, None)
+    batches = records.batches(data)
+    batch = next(batches, None)
     if batch is None:
         raise NotOneBatch("the append has no record batch")
     if batch.magic != records.MAGIC:
@@ -51,7 +51,7 @@ def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
     if origin != RAFT_LEADER and batch.size_bytes > config.max_message_bytes:
         raise too_large(batch.size_bytes, config)
     records.validate_batch(batch.view)
-    if next(found, None) is not None:
+    if next(batches, None) is not None:
         raise NotOneBatch("the append has more than one record batch")
     return batch
 

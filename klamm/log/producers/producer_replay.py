@@ -126,10 +126,10 @@ def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int)
     for segment in segments:
         if not segment.size:
             continue
-        found = segment.find(start, segment.size) if segment.base_offset < start else (0, 0, 0)
-        if found is None:
+        first_batch = segment.find(start, segment.size) if segment.base_offset < start else (0, 0, 0)
+        if first_batch is None:
             continue
-        for position, header in segment.headers(found[0], segment.size):
+        for position, header in segment.headers(first_batch[0], segment.size):
             if header[9] >= 0:
                 # For data batches the header is enough.
                 size = header[1] + LOG_OVERHEAD if header[5] & records.CONTROL else 0
@@ -208,10 +208,10 @@ def _matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
     for offset, mask in ((last, records.CONTROL), (first, records.TRANSACTIONAL)):
         if offset < segment.base_offset:
             continue
-        found = segment.find(offset, segment.size)
-        if found is None:
+        batch = segment.find(offset, segment.size)
+        if batch is None:
             return False
-        _, header = next(segment.headers(found[0], segment.size), (0, None))
+        _, header = next(segment.headers(batch[0], segment.size), (0, None))
         if header is None:
             return False
         is_gap = header[0] > offset

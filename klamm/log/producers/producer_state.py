@@ -129,8 +129,8 @@ class ProducerState:
         """
         entry = self.producers.get(producer_id)
         if is_transactional and self.must_verify:
-            if entry is not None and (found := entry.duplicate(producer_epoch, first_sequence, last_sequence)):
-                return found
+            if entry is not None and (duplicate := entry.duplicate(producer_epoch, first_sequence, last_sequence)):
+                return duplicate
             self._check_verified(producer_id, producer_epoch, first_sequence)
         if entry is None:
             # Unknown producers may start with any sequence number, as retention may have removed their state.
@@ -145,9 +145,9 @@ class ProducerState:
             if rows:
                 last = rows[-1][0]
                 if first_sequence != (last + 1) & 0x7FFFFFFF:
-                    found = entry.duplicate(producer_epoch, first_sequence, last_sequence)
-                    if found is not None:
-                        return found
+                    duplicate = entry.duplicate(producer_epoch, first_sequence, last_sequence)
+                    if duplicate is not None:
+                        return duplicate
                     if not self._follows_deleted(entry, producer_epoch, first_sequence, last_sequence):
                         raise _out_of_order(producer_id, first_sequence, last)
             elif first_sequence != 0 and not self._follows_deleted(
@@ -202,12 +202,14 @@ class ProducerState:
         """Start or join the verification for a transactional batch. Return None if the transaction is already open."""
         if self.has_open_transaction(producer_id, producer_epoch):
             return None
-        found = self.verifications.get(producer_id)
-        if found is None:
-            found = self.verifications[producer_id] = Verification(producer_epoch, sequence, now_ms, begins_at_zero)
+        verification = self.verifications.get(producer_id)
+        if verification is None:
+            verification = self.verifications[producer_id] = Verification(
+                producer_epoch, sequence, now_ms, begins_at_zero
+            )
         else:
-            found.add_batch(producer_epoch, sequence)
-        return found
+            verification.add_batch(producer_epoch, sequence)
+        return verification
 
     def _check_verified(self, producer_id: int, producer_epoch: int, first_sequence: int) -> None:
         if self.has_open_transaction(producer_id, producer_epoch):
@@ -215,15 +217,15 @@ class ProducerState:
         entry = self.producers.get(producer_id)
         if entry is not None and producer_epoch < entry.producer_epoch:
             raise _fenced(entry, producer_epoch)
-        found = self.verifications.get(producer_id)
-        if found is None or found.verified_epoch != producer_epoch:
+        verification = self.verifications.get(producer_id)
+        if verification is None or verification.verified_epoch != producer_epoch:
             raise KafkaError(
                 errors.INVALID_TXN_STATE, f"producer {producer_id} writes to a transaction that has not been verified"
             )
-        if found.begins_at_zero and first_sequence > 0 and (entry is None or not entry.rows):
+        if verification.begins_at_zero and first_sequence > 0 and (entry is None or not entry.rows):
             raise _out_of_order(producer_id, first_sequence, NO_SEQUENCE)
-        if first_sequence > found.lowest_sequence:
-            raise _out_of_order(producer_id, first_sequence, found.lowest_sequence)
+        if first_sequence > verification.lowest_sequence:
+            raise _out_of_order(producer_id, first_sequence, verification.lowest_sequence)
 
     def check_epoch(self, producer_id: int, producer_epoch: int, is_transactional: bool) -> None:
         """Check a coordinator's data batch, which has no sequence numbers. Raises KafkaError."""
@@ -386,7 +388,9 @@ class ProducerState:
         for producer_id in (self.former.keys() & known.keys()) - self.producers.keys():
             del self.former[producer_id]
         self.verifications = {
-            producer_id: found for producer_id, found in self.verifications.items() if found.begun_ms > forget_before_ms
+            producer_id: pending
+            for producer_id, pending in self.verifications.items()
+            if pending.begun_ms > forget_before_ms
         }
 
     def load(self, entries: Iterator[ProducerStateEntry] | list[ProducerStateEntry], end_offset: int) -> None:

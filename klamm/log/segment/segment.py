@@ -209,14 +209,14 @@ class LogSegment(SegmentFile):
             return  # the offset index was wrong, and both were rebuilt
         is_found = timestamp == NO_TIMESTAMP
         next_offset, end = self.base_offset, position
-        largest = last_at = 0
-        for at, header in self.headers(position, self.size):
-            next_offset, end = header[0] + header[6] + 1, at + header[1] + LOG_OVERHEAD
-            largest, last_at = max(largest, end - at), at
+        largest = last_start = 0
+        for start, header in self.headers(position, self.size):
+            next_offset, end = header[0] + header[6] + 1, start + header[1] + LOG_OVERHEAD
+            largest, last_start = max(largest, end - start), start
             if header[8] > timestamp:
                 raise CorruptIndex(f"the time index ends with timestamp {timestamp}, but a batch has {header[8]}")
             is_found = is_found or (header[8] == timestamp and header[0] <= offset < next_offset)
-        if last_at - position > 4 * self.index_interval_bytes + 2 * largest:
+        if last_start - position > 4 * self.index_interval_bytes + 2 * largest:
             raise CorruptIndex(f"the index has no entry after byte {position}")
         self._end = self.size, next_offset, end
         if not is_found and not self._has_timestamp(timestamp, offset):
@@ -224,17 +224,17 @@ class LogSegment(SegmentFile):
 
     def _has_timestamp(self, timestamp: int, offset: int) -> bool:
         """Return whether `timestamp` is the max timestamp of the batch that contains `offset`."""
-        found = self.find(offset, self.size)
-        if found is None:
+        batch = self.find(offset, self.size)
+        if batch is None:
             return False
-        for _, header in self.headers(found[0], self.size):
+        for _, header in self.headers(batch[0], self.size):
             return header[8] == timestamp and header[0] <= offset
         return False
 
     def time_lookup(self, timestamp: int) -> int:
         """Return the offset at which a search for `timestamp` starts. Rebuilds the index if its entry is wrong."""
-        found, offset = self.time_index.lookup(timestamp)
-        if found != NO_TIMESTAMP and not self._has_timestamp(found, offset):
+        indexed_timestamp, offset = self.time_index.lookup(timestamp)
+        if indexed_timestamp != NO_TIMESTAMP and not self._has_timestamp(indexed_timestamp, offset):
             _logger.warning("%s: wrong time index; rebuilding its indexes", self.path)
             self.rebuild_indexes()
             offset = self.time_index.lookup(timestamp)[1]

@@ -157,21 +157,21 @@ class SegmentFile:
         window, start = b"", position
         unpack = HEADER.unpack_from
         while position + MESSAGE_SIZE_MIN <= end:
-            at = position - start
-            if at + HEADER_SIZE > len(window):
-                start, at = position, 0
+            cursor = position - start
+            if cursor + HEADER_SIZE > len(window):
+                start, cursor = position, 0
                 window = self.peek(position, min(65536, end - position))
                 if len(window) < MESSAGE_SIZE_MIN:
                     return
-            if window[at + MAGIC_AT] < MAGIC:
+            if window[cursor + MAGIC_AT] < MAGIC:
                 size = self.batch_size_at(position)
                 if size < MESSAGE_SIZE_MIN or position + size > end:
                     return
                 header = _legacy_header(self.peek(position, size))
-            elif len(window) - at < HEADER_SIZE:
+            elif len(window) - cursor < HEADER_SIZE:
                 return
             else:
-                header = unpack(window, at)
+                header = unpack(window, cursor)
                 size = header[1] + LOG_OVERHEAD
                 if size < HEADER_SIZE or position + size > end:
                     return
@@ -196,23 +196,23 @@ class SegmentFile:
         while position < end:
             window = self.peek(position, _WINDOW_BYTES)
             stop = len(window) - SPAN.size
-            at = 0
-            while at <= stop:
-                base_offset, length, magic, delta = unpack(window, at)
+            cursor = 0
+            while cursor <= stop:
+                base_offset, length, magic, delta = unpack(window, cursor)
                 if magic < 2:
                     delta = 0
                 if length < MESSAGE_SIZE_MIN - LOG_OVERHEAD:
-                    if is_read and position + at < end:
+                    if is_read and position + cursor < end:
                         raise KafkaError(
-                            errors.CORRUPT_MESSAGE, f"{self.path} has a batch of length {length} at {position + at}"
+                            errors.CORRUPT_MESSAGE, f"{self.path} has a batch of length {length} at {position + cursor}"
                         )
                     return None
                 if base_offset + delta >= offset:
-                    return (position + at, length + 12, base_offset) if position + at < end else None
-                at += length + 12
-            if at == 0:
+                    return (position + cursor, length + 12, base_offset) if position + cursor < end else None
+                cursor += length + 12
+            if cursor == 0:
                 return None
-            position += at
+            position += cursor
         return None
 
     def boundary_from(self, position: int, limit: int) -> int:
@@ -221,15 +221,15 @@ class SegmentFile:
         while True:
             window = self.peek(position, _WINDOW_BYTES)
             stop = len(window) - SPAN.size
-            at = 0
-            while at <= stop:
-                after = at + int(unpack(window, at)[1]) + 12
-                if position + after > limit or after <= at:
-                    return position + at
-                at = after
-            if at == 0 or position + at >= self.size:
-                return position + at
-            position += at
+            cursor = 0
+            while cursor <= stop:
+                after = cursor + int(unpack(window, cursor)[1]) + 12
+                if position + after > limit or after <= cursor:
+                    return position + cursor
+                cursor = after
+            if cursor == 0 or position + cursor >= self.size:
+                return position + cursor
+            position += cursor
 
     # -- files --
 

@@ -55,8 +55,8 @@ class ClientQuotaControl:
         """
         records: list[Message] = []
         rows_by_entity: dict[tuple[tuple[str, str | None], ...], AlterClientQuotasResponse.EntryData] = {}
-        for at, row in enumerate(request.entries, 1):
-            if not at % _ENTITIES_PER_STEP:
+        for number, row in enumerate(request.entries, 1):
+            if not number % _ENTITIES_PER_STEP:
                 yield
             if len(row.entity) > _PARTS_MAX:
                 raise _invalid(f"A client quota entity of {len(row.entity)} parts: there are {len(ENTITY_TYPES)} types")

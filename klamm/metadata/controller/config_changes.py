@@ -74,8 +74,8 @@ class Failure(NamedTuple):
 
 def parse_node_id(name: str) -> int | None:
     """Parse a broker resource's name as an int32, or return None."""
-    found = re.fullmatch(r"([+-]?)0*([0-9]{1,10})", name)
-    return node_id if found and -(1 << 31) <= (node_id := int(found[1] + found[2])) < 1 << 31 else None
+    match = re.fullmatch(r"([+-]?)0*([0-9]{1,10})", name)
+    return node_id if match and -(1 << 31) <= (node_id := int(match[1] + match[2])) < 1 << 31 else None
 
 
 def malformed(changes: Sequence[Alteration]) -> Failure | None:

@@ -100,8 +100,8 @@ class ConfigControl:
         rows: list[Any] = []
         records: list[Message] = []
         duplicates = yield from _duplicates((r.resource_type, r.resource_name) for r in resources)
-        for at, row in enumerate(resources, 1):
-            if not at % _RESOURCES_PER_STEP or len(row.configs) > _CHANGES_PER_STEP:
+        for number, row in enumerate(resources, 1):
+            if not number % _RESOURCES_PER_STEP or len(row.configs) > _CHANGES_PER_STEP:
                 yield
             resource = row.resource_type, row.resource_name
             changes = [

@@ -34,8 +34,8 @@ def decide(
         names.update(part)
         yield
     ids: Counter[bytes] = Counter()
-    for at, topic in enumerate(request.topics, 1):
-        if not at % _TOPICS_PER_STEP:
+    for number, topic in enumerate(request.topics, 1):
+        if not number % _TOPICS_PER_STEP:
             yield
         if topic.name is None and topic.topic_id == ZERO_UUID:
             add_result(None, ZERO_UUID, errors.INVALID_REQUEST, "Neither topic name nor id were specified.")
@@ -47,8 +47,8 @@ def decide(
             message = "You may not specify both topic name and topic id."
             add_result(topic.name, topic.topic_id, errors.INVALID_REQUEST, message)
     selected: dict[bytes, str] = {}
-    for at, (topic_id, count) in enumerate(ids.items(), 1):
-        if not at % _TOPICS_PER_STEP:
+    for number, (topic_id, count) in enumerate(ids.items(), 1):
+        if not number % _TOPICS_PER_STEP:
             yield
         if count > 1:
             add_result(None, topic_id, errors.INVALID_REQUEST, "Duplicate topic id.")
@@ -56,8 +56,8 @@ def decide(
             add_result(None, topic_id, errors.UNKNOWN_TOPIC_ID)
         else:
             selected[topic_id] = known.name
-    for at, (name, count) in enumerate(names.items(), 1):
-        if not at % _TOPICS_PER_STEP:
+    for number, (name, count) in enumerate(names.items(), 1):
+        if not number % _TOPICS_PER_STEP:
             yield
         image = topics.by_name.get(name)
         if count > 1:
@@ -72,8 +72,8 @@ def decide(
             selected[image.topic_id] = name
     decision = control.delete_topics(selected)
     assert not isinstance(decision.response, Reply)
-    for at, (topic_id, code) in enumerate(decision.response.items(), 1):
-        if not at % _TOPICS_PER_STEP:
+    for number, (topic_id, code) in enumerate(decision.response.items(), 1):
+        if not number % _TOPICS_PER_STEP:
             yield
         add_result(selected[topic_id], topic_id, code)
     return Decision(DeleteTopicsResponse(throttle_time_ms=0, responses=results), decision.records)

@@ -63,8 +63,8 @@ class ReassignmentControl:
         for topic in request.topics:
             altered = AlteredTopic(name=topic.name, partitions=[])
             response.responses.append(altered)
-            for at, requested in enumerate(topic.partitions):
-                if not at % _PARTITIONS_PER_STEP:
+            for index, requested in enumerate(topic.partitions):
+                if not index % _PARTITIONS_PER_STEP:
                     yield
                 code, message = errors.NONE, None
                 try:

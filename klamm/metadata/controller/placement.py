@@ -104,9 +104,9 @@ class _Layout:
             self._shuffle()
             self._round = 0
         racks, count = self._racks, len(self._racks)
-        at = self._offset % count
+        rack_index = self._offset % count
         leader = None
-        for first in range(at, at + count):
+        for first in range(rack_index, rack_index + count):
             leader = racks[first % count].unfenced.take(self._round)
             if leader is not None:
                 break
@@ -114,13 +114,13 @@ class _Layout:
         replicas = [leader]
         skip = first % count
         while len(replicas) < replication_factor:
-            if at == skip:
+            if rack_index == skip:
                 skip = -1  # the leader's rack has already provided a replica in this round
             else:
-                broker = racks[at].take(self._round)
+                broker = racks[rack_index].take(self._round)
                 if broker is not None:
                     replicas.append(broker)
-            at = (at + 1) % count
+            rack_index = (rack_index + 1) % count
         self._round += 1
         self._offset = (self._offset + 1) % count
         return replicas
@@ -155,7 +155,7 @@ def check_manual_assignment(
     if not replicas:
         raise misassigned("The manual partition assignment includes an empty replica list.")
     ordered = sorted(replicas[:_REPLICAS_MAX])  # a longer list fails one of the checks anyway
-    for at, broker_id in enumerate(ordered):
+    for index, broker_id in enumerate(ordered):
         broker = cluster.brokers.get(broker_id)
         if broker is None:
             raise misassigned(
@@ -164,7 +164,7 @@ def check_manual_assignment(
         if broker.is_cordoned:
             cordoned = "all its log directories are cordoned"
             raise misassigned(f"The manual partition assignment includes broker {broker_id}, but {cordoned}.")
-        if at and ordered[at - 1] == broker_id:
+        if index and ordered[index - 1] == broker_id:
             raise misassigned(f"The manual partition assignment includes the broker {broker_id} more than once.")
     if replication_factor is not None and len(replicas) != replication_factor:
         raise misassigned(

@@ -113,8 +113,8 @@ class TopicControl:
         for name, count in counts.items():
             if count > 1:
                 add_result(name, errors.INVALID_REQUEST, "Duplicate topic name.")
-        for at, topic in enumerate(request.topics, 1):
-            if not at % _TOPICS_PER_STEP:
+        for number, topic in enumerate(request.topics, 1):
+            if not number % _TOPICS_PER_STEP:
                 yield
             if counts[topic.name] > 1:
                 continue

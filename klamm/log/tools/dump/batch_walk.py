@@ -59,33 +59,33 @@ def walk(
     size = file.size() if end is None else min(end, file.size())
     window, start = memoryview(b""), position
     while size > position:
-        at = position - start
-        if len(window) - at < HEADER_SIZE and start + len(window) < size:
-            window, start, at = memoryview(file.pread(min(_WINDOW_BYTES, size - position), position)), position, 0
-        found = _frame(window[at:], size - position)
-        if isinstance(found, str):
+        cursor = position - start
+        if len(window) - cursor < HEADER_SIZE and start + len(window) < size:
+            window, start, cursor = memoryview(file.pread(min(_WINDOW_BYTES, size - position), position)), position, 0
+        framed = _frame(window[cursor:], size - position)
+        if isinstance(framed, str):
             if end is None and (grown := file.size()) > size:
                 size, window, start = grown, memoryview(b""), position  # an append was in progress
                 continue
-            yield Unreadable(position, size - position, found, found.startswith(_TORN))
+            yield Unreadable(position, size - position, framed, framed.startswith(_TORN))
             return
-        if len(window) - at < found:
-            window, start, at = (
-                memoryview(file.pread(max(found, min(_WINDOW_BYTES, size - position)), position)),
+        if len(window) - cursor < framed:
+            window, start, cursor = (
+                memoryview(file.pread(max(framed, min(_WINDOW_BYTES, size - position)), position)),
                 position,
                 0,
             )
-            if len(window) < found:
+            if len(window) < framed:
                 yield Unreadable(position, size - position, f"{_TORN}: the file was truncated while it was read", True)
                 return
-        one = _batch(position, window[at : at + found])
-        if one is None:
-            yield Unreadable(position, size - position, f"a batch of {found} bytes is smaller than its header", False)
+        batch = _batch(position, window[cursor : cursor + framed])
+        if batch is None:
+            yield Unreadable(position, size - position, f"a batch of {framed} bytes is smaller than its header", False)
             return
-        yield one
-        position += found
+        yield batch
+        position += framed
         if progress is not None:
-            progress(found)
+            progress(framed)
 
 
 _TORN: Final = "the file ends within a batch"
@@ -136,9 +136,9 @@ def find_batch(file: File, position: int, end: int, offset_min: int, offset_max:
     """
     while position + HEADER_SIZE <= end:
         window = file.pread(min(_WINDOW_BYTES, end - position), position)
-        at = window.find(MAGIC, MAGIC_AT)
-        while at >= 0 and at - MAGIC_AT + HEADER_SIZE <= len(window):
-            begin = at - MAGIC_AT
+        magic_at = window.find(MAGIC, MAGIC_AT)
+        while magic_at >= 0 and magic_at - MAGIC_AT + HEADER_SIZE <= len(window):
+            begin = magic_at - MAGIC_AT
             base_offset, size = struct.unpack_from(">qi", window, begin)
             whole = size + LOG_OVERHEAD
             if (
@@ -147,7 +147,7 @@ def find_batch(file: File, position: int, end: int, offset_min: int, offset_max:
                 and _batch_is_sound(file, position + begin, whole)
             ):
                 return position + begin
-            at = window.find(MAGIC, at + 1)
+            magic_at = window.find(MAGIC, magic_at + 1)
         if position + len(window) >= end or len(window) < HEADER_SIZE:
             return None
         position += len(window) - HEADER_SIZE + 1

@@ -91,7 +91,7 @@ def partition_name(directory: str) -> PartitionName | None:
 def data_file(path: str) -> DataFile | None:
     """Classify a file by its path. Return None if it is not one of Kafka's files."""
     directory, _, name = path.rpartition("/")
-    topic = found.topic if (found := partition_name(directory)) is not None else None
+    topic = partition.topic if (partition := partition_name(directory)) is not None else None
     pending = next((suffix for suffix in _PENDING if name.endswith(suffix)), None)
     plain = name[: -len(pending)] if pending else name
     if plain in _BY_NAME:
@@ -110,7 +110,7 @@ def data_file(path: str) -> DataFile | None:
 
 def find_files(disk: Disk, path: str) -> list[DataFile]:
     """List the data files in a directory and its partition directories, each sorted by offset. Raises OSError."""
-    found: list[DataFile] = []
+    files: list[DataFile] = []
     directories: list[str] = []
     for name in disk.list_directory(path):
         inner = f"{path.rstrip('/')}/{name}"
@@ -118,11 +118,11 @@ def find_files(disk: Disk, path: str) -> list[DataFile]:
             if partition_name(name) is not None:
                 directories.append(inner)
         elif (file := data_file(inner)) is not None:
-            found.append(file)
-    found.sort(key=lambda file: (file.offset, file.kind, file.path))
+            files.append(file)
+    files.sort(key=lambda file: (file.offset, file.kind, file.path))
     for directory in sorted(directories, key=_order):
-        found += find_files(disk, directory)
-    return found
+        files += find_files(disk, directory)
+    return files
 
 
 def _order(directory: str) -> tuple[str, int]:

@@ -50,8 +50,10 @@ def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
         return
     yield from _entries(disk, file, data, options)
     offset_at = 0 if file.kind == OFFSET_INDEX else 1
-    if (at := zeros_within(data, entry, offset_at)) is not None:
-        yield damage(file.path, f"there are bytes after the zeros at byte {at}, which mark the end", position=at)
+    if (position := zeros_within(data, entry, offset_at)) is not None:
+        yield damage(
+            file.path, f"there are bytes after the zeros at byte {position}, which mark the end", position=position
+        )
 
 
 def _entries(disk: Disk, file: DataFile, data: bytes, options: DumpOptions) -> Facts:
@@ -98,8 +100,8 @@ def zeros_within(data: bytes, entry: struct.Struct, offset_at: int) -> int | Non
     used = len(data.rstrip(b"\0"))
     for number, row in enumerate(entry.iter_unpack(data[: len(data) // entry.size * entry.size])):
         if number and row[offset_at] == 0:
-            at = number * entry.size
-            return at if at < used else None
+            position = number * entry.size
+            return position if position < used else None
     return None
 
 
@@ -139,12 +141,12 @@ def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
         data = disk.read(file.stem + OFFSET_INDEX_SUFFIX + (file.pending or ""))
     except FileNotFoundError:
         return []
-    found: list[tuple[int, int]] = []
+    entries: list[tuple[int, int]] = []
     for relative, position in index_rows(data, OFFSET_ENTRY, 0):
-        if found and (file.offset + relative, position) <= found[-1]:
+        if entries and (file.offset + relative, position) <= entries[-1]:
             break
-        found.append((file.offset + relative, position))
-    return found
+        entries.append((file.offset + relative, position))
+    return entries
 
 
 class _Finder:
@@ -160,8 +162,8 @@ class _Finder:
         """Return the batch's (position, last offset), or None beyond the end or where the log is unreadable."""
         from bisect import bisect_right
 
-        at = bisect_right(self._index, (offset, 1 << 62))
-        position = self._index[at - 1][1] if at else 0
+        count = bisect_right(self._index, (offset, 1 << 62))
+        position = self._index[count - 1][1] if count else 0
         if self._reached < offset:
             position = max(position, self._position)
         while True:

@@ -74,15 +74,15 @@ def _partition_metadata(disk: Disk, file: DataFile) -> list[Fact]:
 
 
 def _meta_properties(disk: Disk, file: DataFile) -> list[Fact]:
-    found = meta_properties.read(disk, file.path)
-    if found is None:
+    properties = meta_properties.read(disk, file.path)
+    if properties is None:
         return []
     return [
         {
             "fact": "meta_properties",
-            "cluster_id": found.cluster_id,
-            "node_id": found.node_id,
-            "directory_id": None if found.directory_id is None else uuid_text(found.directory_id),
+            "cluster_id": properties.cluster_id,
+            "node_id": properties.node_id,
+            "directory_id": None if properties.directory_id is None else uuid_text(properties.directory_id),
         }
     ]
 

@@ -90,11 +90,11 @@ class Actions:
 
     def _free(self, path: str) -> str:
         """Return `path`, with a number added if an earlier repair has used that name."""
-        stem, number, found = path.removesuffix(QUARANTINE_SUFFIX), 1, path
-        while self.disk.exists(found):
+        stem, number, candidate = path.removesuffix(QUARANTINE_SUFFIX), 1, path
+        while self.disk.exists(candidate):
             number += 1
-            found = f"{stem}.{number}{QUARANTINE_SUFFIX}"
-        return found
+            candidate = f"{stem}.{number}{QUARANTINE_SUFFIX}"
+        return candidate
 
 
 def copy_bytes(source: Any, position: int, end: int, target: Any, at: int) -> int:

@@ -59,7 +59,7 @@ def _lowered(
 
 def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
     """Return the entries that can still be parsed with certainty from a damaged checkpoint file."""
-    found: dict[TopicPartition, int] = {}
+    offsets: dict[TopicPartition, int] = {}
     for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
         words = line.split()  # Kafka on Windows ends lines with CR LF
         if (
@@ -69,8 +69,8 @@ def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
             and words[2].isascii()
             and words[2].isdecimal()
         ):
-            found[words[0], int(words[1])] = int(words[2])
-    return found
+            offsets[words[0], int(words[1])] = int(words[2])
+    return offsets
 
 
 def _write(actions: Actions, path: str, offsets: dict[TopicPartition, int], message: str) -> None:

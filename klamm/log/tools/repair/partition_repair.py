@@ -148,9 +148,9 @@ def _without(disk: Disk, path: str, ranges: list[tuple[int, int]]) -> None:
     source, target = disk.open(path), disk.open(temporary, create=True)
     try:
         target.truncate(0)
-        position = at = 0
+        position = written = 0
         for begin, end in [*ranges, (source.size(), source.size())]:
-            at = copy_bytes(source, position, begin, target, at)
+            written = copy_bytes(source, position, begin, target, written)
             position = max(position, end)
         target.fsync()
     finally:

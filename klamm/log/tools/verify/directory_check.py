@@ -90,9 +90,9 @@ def check_directory(
         else:
             settings = _settings(checked, (parsed.topic, parsed.partition), is_deep, progress)
             if is_running:
-                found = _check_in_use(disk, inner, settings, report)
-                if found is not None:
-                    checked.partitions[name] = found
+                partition = _check_in_use(disk, inner, settings, report)
+                if partition is not None:
+                    checked.partitions[name] = partition
             else:
                 checked.partitions[name] = check_partition(disk, inner, settings, report)
     _check_offsets(checked, report)
@@ -105,21 +105,21 @@ def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Re
     The check is repeated, and only findings that persist are reported, which tells damage from writes in progress.
     """
     before: set[tuple[str, str, int | None]] | None = None
-    found: list[Finding] = []
+    findings: list[Finding] = []
     checked = PartitionChecked()
     for _ in range(_TRIES_IN_USE):
-        found.clear()
+        findings.clear()
         try:
-            checked = check_partition(disk, path, settings, found.append)
+            checked = check_partition(disk, path, settings, findings.append)
         except FileNotFoundError:
             if not disk.exists(path):
                 return None
             continue  # a segment was deleted
-        wrong = {(f.code, f.file, f.offset) for f in found if f.severity != INFO}
+        wrong = {(f.code, f.file, f.offset) for f in findings if f.severity != INFO}
         before = wrong if before is None else before & wrong
         if not before:
             break
-    for finding in found:
+    for finding in findings:
         if finding.severity == INFO or (finding.code, finding.file, finding.offset) in (before or ()):
             report(finding)
     return checked
@@ -174,16 +174,16 @@ def _check_offsets(checked: DirectoryChecked, report: Report) -> None:
         path = f"{checked.path}/{name}"
         severity, recovery = _TOO_HIGH[name]
         for (topic, index), offset in sorted(offsets.items()):
-            found = checked.partitions.get(f"{topic}-{index}")
-            if found is None and (topic, index) in checked.futures:
+            partition = checked.partitions.get(f"{topic}-{index}")
+            if partition is None and (topic, index) in checked.futures:
                 continue
-            if found is None:
+            if partition is None:
                 message = f"{topic}-{index} is not in this directory"
                 report(Finding(INFO, "checkpoint_without_partition", path, message, "the entry is removed"))
-            elif offset > found.end_offset and not checked.is_running:
-                message = f"{topic}-{index} has {offset}, its log ends at {found.end_offset}"
+            elif offset > partition.end_offset and not checked.is_running:
+                message = f"{topic}-{index} has {offset}, its log ends at {partition.end_offset}"
                 report(Finding(severity, "checkpoint_beyond_log", path, message, recovery, offset))
-                checked.lowered.setdefault(name, {})[topic, index] = found.end_offset
+                checked.lowered.setdefault(name, {})[topic, index] = partition.end_offset
             elif offset < 0:
                 message = f"{topic}-{index} has {offset}"
                 report(Finding(WARNING, "negative_checkpoint", path, message, "replaced by 0", offset))

@@ -45,8 +45,8 @@ class IndexCheck:
             data = data[: -(-len(data.rstrip(b"\0")) // self.entry.size) * self.entry.size]
         if file is not None and (reason := insane(data, self.entry, file)) is not None:
             self.wrong("insane_index", reason, recovery=_REBUILT, severity=WARNING)
-        elif (at := zeros_within(data, self.entry, self.offset_at)) is not None:
-            self.wrong("index_mismatch", f"there are entries after the zeros at byte {at}")
+        elif (position := zeros_within(data, self.entry, self.offset_at)) is not None:
+            self.wrong("index_mismatch", f"there are entries after the zeros at byte {position}")
 
     def wrong(
         self, code: str, message: str, *, offset: int | None = None, recovery: str = _TRUSTED, severity: str = ERROR
@@ -83,11 +83,13 @@ class OffsetIndexCheck(IndexCheck):
 
     def on_batch(self, position: int, batch: Batch) -> None:
         while self._next is not None and self._next[1] <= position:
-            offset, at = self._next_offset(), self._next[1]
-            if at < position:
-                self.wrong("index_mismatch", f"no batch starts at {at}", offset=offset)
+            offset, indexed_position = self._next_offset(), self._next[1]
+            if indexed_position < position:
+                self.wrong("index_mismatch", f"no batch starts at {indexed_position}", offset=offset)
             elif offset != batch.last_offset:
-                message = f"the batch at {at} ends with offset {batch.last_offset}, the index has {offset}"
+                message = (
+                    f"the batch at {indexed_position} ends with offset {batch.last_offset}, the index has {offset}"
+                )
                 self.wrong("index_mismatch", message, offset=offset)
             self._next = next(self._rows, None)
 

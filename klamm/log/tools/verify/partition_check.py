@@ -89,8 +89,8 @@ class PartitionCheck:
         self._next_offset = bases[0] if bases else checked.start_offset
         producers = ProducerCheck(self._disk, self._directory, self._names, self._next_offset, self._report)
 
-        for place, base_offset in enumerate(bases):
-            following = bases[place + 1] if place + 1 < len(bases) else OFFSET_MAX
+        for index, base_offset in enumerate(bases):
+            following = bases[index + 1] if index + 1 < len(bases) else OFFSET_MAX
             segment = self._segment(base_offset, following)
 
             def on_batch(step: BatchAt, path: str = segment.path()) -> None:

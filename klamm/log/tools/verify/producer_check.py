@@ -75,9 +75,9 @@ class ProducerCheck:
             if (entry.producer_id, entry.last_offset) not in markers:
                 message = f"offset {entry.last_offset} is not a marker of producer {entry.producer_id}"
                 self._wrong(ERROR, "txn_index_mismatch", path, message, _txn_recovery(), entry.last_offset)
-        found = {(entry.producer_id, entry.last_offset): entry for entry in entries}
+        indexed = {(entry.producer_id, entry.last_offset): entry for entry in entries}
         for row in expected:
-            entry_of = found.get((row.producer_id, row.last_offset))
+            entry_of = indexed.get((row.producer_id, row.last_offset))
             if entry_of is None:
                 offsets = f"{row.first_offset} to {row.last_offset}"
                 message = f"the aborted transaction of producer {row.producer_id} at {offsets} is missing"

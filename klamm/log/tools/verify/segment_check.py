@@ -127,8 +127,8 @@ def _reason(step: BatchAt | Unreadable, segment: Segment, expected: int) -> tupl
     if step.error is not None:
         return "corrupt_batch", step.error
     if batch.base_offset < expected or batch.last_offset < batch.base_offset:
-        place = f"offsets {batch.base_offset} to {batch.last_offset}, expected {expected} or later"
-        return "offset_out_of_order", place
+        reason = f"offsets {batch.base_offset} to {batch.last_offset}, expected {expected} or later"
+        return "offset_out_of_order", reason
     if batch.last_offset >= segment.next_base_offset:
         return "overlap", f"offset {batch.last_offset}, but the next segment begins with {segment.next_base_offset}"
     if batch.last_offset - segment.base_offset > _SPAN_MAX:
@@ -150,8 +150,8 @@ def _odd_offset(file: File, step: BatchAt | Unreadable, segment: Segment, expect
         return None
     count = step.batch.last_offset_delta + 1
     if expected + count <= following.batch.base_offset < step.batch.next_offset:
-        place = f"offset {step.batch.base_offset} between {expected} and {following.batch.base_offset}"
-        return "offset_out_of_order", f"{place}: the base offset is wrong, which no checksum covers"
+        where = f"offset {step.batch.base_offset} between {expected} and {following.batch.base_offset}"
+        return "offset_out_of_order", f"{where}: the base offset is wrong, which no checksum covers"
     return None
 
 
