@@ -140,7 +140,7 @@ def test_named_tuples_are_the_cheap_ones(sources: dict[str, str]) -> None:
 # The classes that hold the state of a partition's log.
 LOG_STATE = {
     "partition_log.py": "PartitionLog",
-    "flushing.py": "Flushing",
+    "flushing.py": "FlushState",
     "jobs.py": "LogJobs",
     "log_reader.py": "LogReader",
     "truncation.py": "Truncation",

@@ -16,7 +16,7 @@ from klamm.kproto.formats.metadata_records import NoOpRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer
 from klamm.metadata.controller.activation import activate
-from klamm.metadata.controller.commands import Command, Commands
+from klamm.metadata.controller.commands import Command, CommandQueue
 from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.requests import DECISIONS, DIRECT_DECISIONS
 from klamm.runtime.reply import Reply
@@ -108,7 +108,7 @@ class ActiveController:
         self._driver: Driver[Message] = Driver(
             self.controller, self._leader_log, runtime.clock, log.end_offset, applied=self._seal
         )
-        self._commands = Commands(self._driver, runtime.steps)
+        self._commands = CommandQueue(self._driver, runtime.steps)
         self.command_times = self._commands.times
 
     def begin(self, activation: Activation, max_idle_interval_ms: float) -> Reply[None] | None:

@@ -24,13 +24,13 @@ from klamm.metadata.raft.core import Raft
 from klamm.metadata.raft.events import (
     Append,
     AppendControl,
-    Became,
     Commit,
     NotLeader,
     Persist,
     Propose,
     RaftError,
     Resign,
+    RoleChanged,
     Synced,
     Tick,
 )
@@ -92,7 +92,7 @@ class MetadataLog:
         self.fail = fail
         self._clock = clock
         self._commit_callbacks: list[Callable[[int], None]] = []
-        self._role_callbacks: list[Callable[[Became], None]] = []
+        self._role_callbacks: list[Callable[[RoleChanged], None]] = []
         self._effects: deque[Effect] = deque()
         self._is_performing = False
         self._is_waiting = False
@@ -117,7 +117,7 @@ class MetadataLog:
         """Call `callback(high_watermark)` after every commit."""
         self._commit_callbacks.append(callback)
 
-    def on_role(self, callback: Callable[[Became], None]) -> None:
+    def on_role(self, callback: Callable[[RoleChanged], None]) -> None:
         """Call `callback` after every change of role or leader."""
         self._role_callbacks.append(callback)
 
@@ -235,7 +235,7 @@ class MetadataLog:
                 self.log.log_dir.disk.write_atomic(path, content)
             except OSError as error:
                 raise self.log.log_dir.fail(error) from error
-        elif isinstance(effect, Became):
+        elif isinstance(effect, RoleChanged):
             for role_callback in self._role_callbacks:
                 role_callback(effect)
         elif self.replication is not None:

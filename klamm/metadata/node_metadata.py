@@ -30,12 +30,12 @@ from klamm.metadata.node_start import (
     read_bootstrap_records,
     read_log,
 )
-from klamm.metadata.raft.events import Became, Started
+from klamm.metadata.raft.events import RoleChanged, Started
 from klamm.metadata.raft.history import QuorumHistory
 from klamm.metadata.raft.leader import Leader
 from klamm.metadata.raft.roles import Role
 from klamm.metadata.raft.voters import VoterEndpoint, VoterSet
-from klamm.metadata.snapshots import Snapshots
+from klamm.metadata.snapshots import MetadataSnapshots
 from klamm.metadata.storage_format import Storage, StorageError
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import importing
@@ -151,7 +151,9 @@ class MetadataNode:
         self._has_started_alone = self.is_alone
         if not self.is_alone:
             self._replicate()
-        self.snapshots = Snapshots(self.log, self._settings.snapshots, self._clock, replayed.unsnapshotted_bytes)
+        self.snapshots = MetadataSnapshots(
+            self.log, self._settings.snapshots, self._clock, replayed.unsnapshotted_bytes
+        )
         self.log.on_commit(self._committed)
         self.log.on_role(self._on_role)
         self.log.step(Started())
@@ -257,7 +259,7 @@ class MetadataNode:
             raise
         self.snapshots.on_replaced()
 
-    def _on_role(self, became: Became) -> None:
+    def _on_role(self, became: RoleChanged) -> None:
         state = self.log.raft.state
         self._epoch_start = None
         self._deactivate()

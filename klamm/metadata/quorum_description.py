@@ -10,7 +10,7 @@ from klamm.kproto.errors import info
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse, ReplicaState
 from klamm.metadata.controller.topic_names import CLUSTER_METADATA
 from klamm.metadata.raft.core import Raft
-from klamm.metadata.raft.leader import Leader, Progress
+from klamm.metadata.raft.leader import Leader, ReplicaProgress
 from klamm.runtime.steps import Pace, Work, do_at_once
 
 Topic = DescribeQuorumResponse.TopicData
@@ -31,7 +31,7 @@ def describe_quorum(
         return _response([(CLUSTER_METADATA, [_error(0, errors.NOT_LEADER_OR_FOLLOWER)])])
     since_epoch_ms = now_ms - monotonic_ms
 
-    def rows(replicas: Iterable[Progress]) -> list[ReplicaState]:
+    def rows(replicas: Iterable[ReplicaProgress]) -> list[ReplicaState]:
         return [_row(replica, raft, since_epoch_ms, now_ms) for replica in replicas]
 
     partition = Partition(
@@ -77,7 +77,7 @@ def describe_unknown(request: DescribeQuorumRequest) -> Work[DescribeQuorumRespo
     return response
 
 
-def _row(replica: Progress, raft: Raft, since_epoch_ms: float, now_ms: int) -> ReplicaState:
+def _row(replica: ReplicaProgress, raft: Raft, since_epoch_ms: float, now_ms: int) -> ReplicaState:
     is_own = replica.key.node_id == raft.node_id
     return ReplicaState(
         replica_id=replica.key.node_id,

@@ -22,7 +22,7 @@ from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.features import KRAFT_VERSION, VersionRange
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft import wire
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.replica_events import (
     AppendFetched,
@@ -77,7 +77,7 @@ class MetadataReplication:
         self._channels_by_address: dict[tuple[str, int], Channel] = {}
         self._pending: dict[int, Reply[Message]] = {}
         self._request_id = 0
-        self._refused_by: set[Node] = set()
+        self._refused_by: set[RaftNode] = set()
         """The replicas whose authorization failure has already been logged."""
         self._next_read_error_ms = -math.inf
         self._part: File | None = None
@@ -140,7 +140,7 @@ class MetadataReplication:
         reply = channel.send(request, timeout_ms=timeout_ms)
         reply.then(lambda result: self._handle_response(request_id, node, result))
 
-    def _handle_response(self, request_id: int, node: Node, result: Message | Exception) -> None:
+    def _handle_response(self, request_id: int, node: RaftNode, result: Message | Exception) -> None:
         event: Input
         try:
             if isinstance(result, Exception):

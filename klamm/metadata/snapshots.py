@@ -44,7 +44,7 @@ class SnapshotSettings(NamedTuple):
     retention_ms: int = 604_800_000
 
 
-class Snapshots:
+class MetadataSnapshots:
     """Writes and expires the metadata log's snapshots. `unsnapshotted_bytes` is the log's size after the newest."""
 
     def __init__(

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
-from klamm.log.cleaner.plan import dirtiness, planning
+from klamm.log.cleaner.plan import dirtiness, prepare_plan
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.validation import COORDINATOR
 from klamm.log.segment.txn_index import TxnIndex
@@ -86,7 +86,7 @@ def test_a_plan_that_is_read_during_a_truncation_brings_no_transaction_back(
     now_ms, read = lab.clock.time_ms(), lab.disk.read
     dirt = dirtiness(log, None, now_ms)
     assert dirt is not None
-    make = planning(log, dirt, now_ms)
+    make = prepare_plan(log, dirt, now_ms)
 
     def read_slowly(path: str) -> bytes:
         data: bytes = read(path)

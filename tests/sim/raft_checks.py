@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.metadata.raft.events import Became, Persist
+from klamm.metadata.raft.events import Persist, RoleChanged
 from klamm.metadata.raft.messages import FetchedBatch, VoteRequest, VoteResponse
 from klamm.metadata.raft.replica_events import RequestReceived, SendRequest, SendResponse, Truncate
 from klamm.metadata.raft.roles import Role
@@ -45,7 +45,7 @@ class Checker:
 
     # -- elections --
 
-    def became(self, node: SimNode, effect: Became) -> None:
+    def became(self, node: SimNode, effect: RoleChanged) -> None:
         if effect.role is Role.CANDIDATE:
             self.voted(node, effect.epoch, node.key)
         if effect.role is not Role.LEADER:
@@ -80,7 +80,7 @@ class Checker:
         request = event.message
         if request.pre_vote and request.epoch <= node.epoch_before:
             for effect in effects:
-                if isinstance(effect, Persist | Became):
+                if isinstance(effect, Persist | RoleChanged):
                     raise Violation(f"a PreVote changed the state of node {node.node_id}: {effect}")
 
     # -- logs --

@@ -20,10 +20,10 @@ from klamm.metadata.raft.election_state import ElectionState
 from klamm.metadata.raft.events import (
     Append,
     AppendControl,
-    Became,
     Commit,
     Persist,
     RaftSettings,
+    RoleChanged,
     Started,
     Synced,
     Tick,
@@ -238,7 +238,7 @@ class SimNode:
             self.committed_end = effect.offset
         elif isinstance(effect, Persist):
             self.election = effect.state
-        elif isinstance(effect, Became):
+        elif isinstance(effect, RoleChanged):
             self.world.trace(self, effect)
             self.role, self.role_epoch = effect.role, effect.epoch
             checker.became(self, effect)

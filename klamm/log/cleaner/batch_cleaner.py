@@ -31,7 +31,7 @@ from klamm.kproto.records import (
 )
 from klamm.log.cleaner.offset_map import map_key
 from klamm.log.cleaner.plan import LastRecord
-from klamm.log.cleaner.record_filter import Kept, kept_records, rewritten
+from klamm.log.cleaner.record_filter import KeptRecords, kept_records, rewritten
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.cleaned_segment import CleanedSegment
@@ -195,17 +195,17 @@ class BatchCleaner:
                 body, start, end, count, base_offset, self._lookup, self._latest_offset, not is_past_horizon
             )
             stats.invalid_messages += kept.keyless
-        return self._stands_for(header, body, kept, horizon_ms, stays_empty, is_control and is_discardable)
+        return self._rewrite_batch(header, body, kept, horizon_ms, stays_empty, is_control and is_discardable)
 
     def _has_passed(self, horizon_ms: int) -> bool:
         """Return whether a delete horizon has passed, counting the clock advances made since the horizon was set."""
         return horizon_ms <= self._now_ms + self._advances.added_ms(horizon_ms - self._delete_retention_ms)
 
-    def _stands_for(
+    def _rewrite_batch(
         self,
         header: BatchHeader,
         body: bytes,
-        kept: Kept,
+        kept: KeptRecords,
         horizon_ms: int | None,
         stays_empty: bool,
         is_spent_marker: bool,

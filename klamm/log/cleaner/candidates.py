@@ -65,7 +65,7 @@ class Candidates:
             yield from self._find_due(now_ms)
         while self._due:
             key, log = self._due.popleft()
-            if self.is_cleanable(key, log) and (dirt := self._synced_dirt(key, log, now_ms)) is not None:
+            if self.is_cleanable(key, log) and (dirt := self._synced_dirtiness(key, log, now_ms)) is not None:
                 return key, log, dirt
             yield
         return None
@@ -105,7 +105,7 @@ class Candidates:
         metrics.max_dirty_percent = int(100 * max_ratio)
         metrics.max_compaction_delay_secs = max_delay_ms // 1000
 
-    def _synced_dirt(self, key: TopicPartition, log: PartitionLog, now_ms: int) -> Dirtiness | None:
+    def _synced_dirtiness(self, key: TopicPartition, log: PartitionLog, now_ms: int) -> Dirtiness | None:
         """Return the part of a log's dirty range that is already synced, and start a flush for the rest.
 
         Only synced records may replace older ones: a crash could otherwise lose both the old and the new record of a

@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import PurePath
 from typing import IO, Any, Final
 
-from klamm.log.cleaner.cleaning import CleanedGroup, Pass
+from klamm.log.cleaner.cleaning import CleanedGroup, CleaningPass
 from klamm.log.cleaner.metrics import CleaningStats
 from klamm.log.cleaner.offset_map import OffsetMap
 from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, CleaningPlan
@@ -32,12 +32,12 @@ _ROOT: Final = str(PurePath(__file__).parents[3])
 """The directory that contains the `klamm` package, for the child's PYTHONPATH: klamm may not be installed."""
 
 
-class _Order(NamedTuple):
+class _PassRequest(NamedTuple):
     plan: CleaningPlan
     settings: CleanerSettings
 
 
-class _End(NamedTuple):
+class _PassResult(NamedTuple):
     """The child's last message of a pass, with the error if the pass failed."""
 
     end_offset: int
@@ -63,7 +63,7 @@ class CleanerChild:
 
     def clean(
         self, plan: CleaningPlan, settings: CleanerSettings, checkpoint: Callable[[int], None]
-    ) -> Generator[CleanedGroup | _End, None, None]:
+    ) -> Generator[CleanedGroup | _PassResult, None, None]:
         """Yield each cleaned group and then the pass's result. Raises ChildEnded or OSError.
 
         `checkpoint(0)` is called while waiting for the child, and may raise to abort the pass.
@@ -72,20 +72,20 @@ class CleanerChild:
         assert process.stdin is not None and process.stdout is not None
         cleaned = None
         try:
-            _send(process.stdin, _Order(plan, settings))
+            _send(process.stdin, _PassRequest(plan, settings))
             while True:
                 while not SYSTEM.wait_readable(process.stdout, _POLL_S):
                     checkpoint(0)
                 cleaned = _receive(process.stdout)
                 yield cleaned
-                if isinstance(cleaned, _End):
+                if isinstance(cleaned, _PassResult):
                     return
                 checkpoint(0)
                 _send(process.stdin, None)
         except (EOFError, pickle.UnpicklingError):
             raise ChildEnded(f"the process of the log cleaner has exited with status {process.wait()}") from None
         finally:
-            if not isinstance(cleaned, _End):
+            if not isinstance(cleaned, _PassResult):
                 self.close()
                 with suppress(OSError):  # the partition was deleted, or the next pass removes the files
                     remove_cleaned(RealDisk(), plan.directory)
@@ -115,7 +115,10 @@ class CleanerChild:
 
 
 class ChildPass:
-    """The counterpart of `Pass` that runs in a child process. `end_offset` and `stats` are set when `groups` ends."""
+    """The counterpart of `CleaningPass` that runs in a child process.
+
+    `end_offset` and `stats` are set when `groups` ends.
+    """
 
     def __init__(
         self,
@@ -162,7 +165,7 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
     clock = StoppedClock()
     while True:
         try:
-            order: _Order = _receive(orders)
+            order: _PassRequest = _receive(orders)
         except EOFError:
             return
         settings = order.settings
@@ -175,7 +178,7 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
             if not SYSTEM.has_parent(parent):
                 os._exit(1)  # another node may use the directory by now
 
-        run = Pass(
+        run = CleaningPass(
             RealDisk(),
             order.plan,
             OffsetMap(settings.map_bytes, settings.load_factor),
@@ -192,7 +195,7 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
             return
         except Exception as caught:
             error = _portable(caught)
-        _send(answers, _End(run.end_offset, run.stats, error))
+        _send(answers, _PassResult(run.end_offset, run.stats, error))
 
 
 def _wait(orders: IO[bytes], seconds: float) -> None:

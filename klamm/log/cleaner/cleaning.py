@@ -27,7 +27,7 @@ from klamm.log.cleaner.batch_cleaner import BatchCleaner, batch_size, check_crc,
 from klamm.log.cleaner.cleaned_segment import CleanedSegment
 from klamm.log.cleaner.metrics import CleaningStats
 from klamm.log.cleaner.offset_map import OffsetMap, map_key
-from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, grouped
+from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, group_segments
 from klamm.log.cleaner.record_filter import iter_keys, put_keys
 from klamm.log.cleaner.txns import CleanedTransactions
 from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
@@ -50,7 +50,7 @@ class CleanedGroup(NamedTuple):
     suffixes: list[str]
 
 
-class Pass:
+class CleaningPass:
     """One compaction pass over a log. Iterate `groups` to run it. The next pass starts at `end_offset`."""
 
     def __init__(
@@ -98,7 +98,7 @@ class Pass:
                 stats=stats,
             )
             legacy_horizon_ms = self._legacy_horizon_ms()
-            for group in grouped(segments, [self._index_bytes(segment) for segment in segments], plan):
+            for group in group_segments(segments, [self._index_bytes(segment) for segment in segments], plan):
                 yield self._clean_group(cleaner, group, legacy_horizon_ms)
         except (IndexError, ValueError) as error:
             raise CorruptBatch(f"cannot read the records: {error}") from error

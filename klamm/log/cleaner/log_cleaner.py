@@ -18,7 +18,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.cleaner import metrics as cleaner_metrics
 from klamm.log.cleaner.candidates import Candidates, CleanOffsets
 from klamm.log.cleaner.metrics import CleanerMetrics
-from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, Dirtiness, check_map_size, planning
+from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, Dirtiness, check_map_size, prepare_plan
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
@@ -32,7 +32,7 @@ from klamm.system.descriptors import importing
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.cleaner.child import ChildPass, CleanerChild
-    from klamm.log.cleaner.cleaning import CleanedGroup, Pass
+    from klamm.log.cleaner.cleaning import CleanedGroup, CleaningPass
     from klamm.log.cleaner.offset_map import OffsetMap
     from klamm.log.cleaner.plan import CleaningPlan
     from klamm.log.dirs.log_dirs import LogDirs
@@ -57,7 +57,7 @@ class CleaningAborted(Exception):
     """A pass was aborted because its log has changed or the cleaner is stopping."""
 
 
-class Worker:
+class CleanerWorker:
     """One cleaner thread."""
 
     def __init__(self, thread: IoThread, lane: Lane) -> None:
@@ -67,7 +67,7 @@ class Worker:
         self.child: CleanerChild | None = None
         self.map: OffsetMap | None = None
         """The offset map, created for the worker's first pass."""
-        self.cleaning: Cleaning | None = None
+        self.cleaning: RunningPass | None = None
         self.timer: Timer | None = None
         """Fires when the worker's backoff ends."""
         self.is_stopped = False
@@ -92,7 +92,7 @@ class Worker:
             self.child.close()
 
 
-class Cleaning:
+class RunningPass:
     """A running pass over a log."""
 
     def __init__(self, key: TopicPartition, log: PartitionLog, dirt: Dirtiness, segments: list[LogSegment]) -> None:
@@ -101,7 +101,7 @@ class Cleaning:
         self.dirt = dirt
         self.segments = {segment.base_offset: (segment, segment.size) for segment in segments}
         """The segments that are not replaced yet, with their sizes at the start of the pass."""
-        self.run: Pass | ChildPass
+        self.run: CleaningPass | ChildPass
         self.steps: Generator[CleanedGroup, None, None] = _no_groups()
         self.group: CleanedGroup | None = None
         self.is_aborted = False
@@ -159,7 +159,7 @@ class LogCleaner:
         self._throttle = Throttle(
             settings.io_bytes_per_second_max, self._clock.monotonic_ms, wait or self._stopping.wait
         )
-        self._workers: list[Worker] = []
+        self._workers: list[CleanerWorker] = []
         self._is_running = False
         self.offsets = CleanOffsets(log_dirs)
         self.in_progress: dict[TopicPartition, PartitionLog] = {}
@@ -188,7 +188,7 @@ class LogCleaner:
             self.metrics.dead_thread_count = self.settings.threads
             return
         for n in range(self.settings.threads):
-            worker = Worker(self._new_thread(f"klamm-cleaner-{n}"), Lane(self._log_dirs.runtime.steps))
+            worker = CleanerWorker(self._new_thread(f"klamm-cleaner-{n}"), Lane(self._log_dirs.runtime.steps))
             self._workers.append(worker)
             self._rest(worker, 0)
 
@@ -285,10 +285,10 @@ class LogCleaner:
 
     # -- rounds --
 
-    def _rest(self, worker: Worker, delay_ms: float) -> None:
+    def _rest(self, worker: CleanerWorker, delay_ms: float) -> None:
         worker.timer = self._kafka_clock.call_later(0 if worker.is_woken else delay_ms, lambda: self._round(worker))
 
-    def _round(self, worker: Worker) -> None:
+    def _round(self, worker: CleanerWorker) -> None:
         """Start a pass over the dirtiest log, or wait for `log.cleaner.backoff.ms` if no log is due."""
         worker.timer = None
         if worker.is_woken:
@@ -296,7 +296,7 @@ class LogCleaner:
             self._candidates.check_again()
         worker.lane.do(self._guarded(worker, self._look(worker)))
 
-    def _guarded(self, worker: Worker, work: Iterator[None]) -> Iterator[None]:
+    def _guarded(self, worker: CleanerWorker, work: Iterator[None]) -> Iterator[None]:
         try:
             yield from work
         except Exception:
@@ -304,7 +304,7 @@ class LogCleaner:
             self.metrics.dead_thread_count += 1
             worker.is_stopped = True
 
-    def _look(self, worker: Worker) -> Iterator[None]:
+    def _look(self, worker: CleanerWorker) -> Iterator[None]:
         dirtiest = yield from self._candidates.dirtiest(self._kafka_clock.time_ms(), self.settings.backoff_ms)
         if dirtiest is not None:
             self._begin(worker, *dirtiest)
@@ -324,11 +324,11 @@ class LogCleaner:
         for key, log in list(self._log_dirs.logs.items()):
             has_more = True
             while has_more and log.log_dir.failure is None and self._candidates.is_cleanable(key, log):
-                has_more = self._delete_of(log, now_ms)
+                has_more = self._apply_retention(log, now_ms)
                 yield
 
     @staticmethod
-    def _delete_of(log: PartitionLog, now_ms: int) -> bool:
+    def _apply_retention(log: PartitionLog, now_ms: int) -> bool:
         """Delete some old segments of a log. Return whether any were deleted, in which case there may be more."""
         try:
             return log.delete_old_segments(now_ms) > 0
@@ -338,9 +338,9 @@ class LogCleaner:
 
     # -- a pass --
 
-    def _begin(self, worker: Worker, key: TopicPartition, log: PartitionLog, dirt: Dirtiness) -> None:
+    def _begin(self, worker: CleanerWorker, key: TopicPartition, log: PartitionLog, dirt: Dirtiness) -> None:
         segments = [segment for segment in log.segments if segment.base_offset < dirt.upper_bound_offset]
-        cleaning = worker.cleaning = Cleaning(key, log, dirt, segments)
+        cleaning = worker.cleaning = RunningPass(key, log, dirt, segments)
         self.in_progress[key] = log
         for segment in segments:
             if (writes := segment.index_writes()) is not None:
@@ -354,7 +354,7 @@ class LogCleaner:
                 raise CleaningAborted
 
         try:
-            make = planning(log, dirt, self._kafka_clock.time_ms())
+            make = prepare_plan(log, dirt, self._kafka_clock.time_ms())
         except Exception as error:
             self._ended(worker, cleaning, error)
             return
@@ -362,7 +362,11 @@ class LogCleaner:
         self._advance(worker, cleaning)
 
     def _steps(
-        self, worker: Worker, cleaning: Cleaning, make: Callable[[], CleaningPlan], spend: Callable[[int], None]
+        self,
+        worker: CleanerWorker,
+        cleaning: RunningPass,
+        make: Callable[[], CleaningPlan],
+        spend: Callable[[int], None],
     ) -> Generator[CleanedGroup, None, None]:
         """Run the pass in this process or in a child process. Runs on the cleaner thread."""
         planned, now_ms = make(), self._clock.monotonic_ms
@@ -372,38 +376,40 @@ class LogCleaner:
             cleaning.run = worker.child.run(planned, self.settings, spend, now_ms)
         else:
             with importing():
-                from klamm.log.cleaner.cleaning import Pass
+                from klamm.log.cleaner.cleaning import CleaningPass
                 from klamm.log.cleaner.offset_map import OffsetMap
 
             if worker.map is None:
                 worker.map = OffsetMap(self.settings.map_bytes, self.settings.load_factor)
             disk, chunk_bytes = cleaning.log.log_dir.disk, self.settings.chunk_bytes
-            cleaning.run = Pass(disk, planned, worker.map, chunk_bytes=chunk_bytes, checkpoint=spend, now_ms=now_ms)
+            cleaning.run = CleaningPass(
+                disk, planned, worker.map, chunk_bytes=chunk_bytes, checkpoint=spend, now_ms=now_ms
+            )
         yield from cleaning.run.groups()
 
-    def _advance(self, worker: Worker, cleaning: Cleaning) -> None:
+    def _advance(self, worker: CleanerWorker, cleaning: RunningPass) -> None:
         if cleaning.is_aborted:
             self._ended(worker, cleaning, CleaningAborted())
         else:
             worker.thread.submit(cleaning.step, lambda error: self._stepped(worker, cleaning, error))
 
-    def _stepped(self, worker: Worker, cleaning: Cleaning, error: Exception | None) -> None:
+    def _stepped(self, worker: CleanerWorker, cleaning: RunningPass, error: Exception | None) -> None:
         if error is not None or cleaning.group is None:
             self._ended(worker, cleaning, error)
         else:
             self._swap(worker, cleaning, _SWAP_ATTEMPTS)
 
-    def _swap(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
+    def _swap(self, worker: CleanerWorker, cleaning: RunningPass, attempts: int) -> None:
         # The flusher must finish its writes to the old segments before they are renamed.
         cleaning.log.jobs.submit(_no_work, lambda _: self._put_in_place(worker, cleaning, attempts))
 
-    def _swap_again(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
+    def _swap_again(self, worker: CleanerWorker, cleaning: RunningPass, attempts: int) -> None:
         if worker.is_stopped:  # the node may have released its directories
             self._ended(worker, cleaning, CleaningAborted())
         else:
             self._swap(worker, cleaning, attempts)
 
-    def _put_in_place(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
+    def _put_in_place(self, worker: CleanerWorker, cleaning: RunningPass, attempts: int) -> None:
         """Replace the original segments with the cleaned one, unless they have changed."""
         group, log = cleaning.group, cleaning.log
         assert group is not None
@@ -425,19 +431,19 @@ class LogCleaner:
         log.log_dir.delete_later(deleted, log.config.file_delete_delay_ms)
         self._clock.call_soon(lambda: self._advance(worker, cleaning))
 
-    def _is_current(self, cleaning: Cleaning) -> bool:
+    def _is_current(self, cleaning: RunningPass) -> bool:
         log = cleaning.log
         return self._log_dirs.logs.get(cleaning.key) is log and log.log_dir.failure is None
 
-    def _is_valid(self, cleaning: Cleaning) -> bool:
+    def _is_valid(self, cleaning: RunningPass) -> bool:
         """Return whether the log is still on this node and has not changed since its pass was planned."""
         return self._is_current(cleaning) and cleaning.is_as_planned()
 
-    def _on_thread(self, worker: Worker, work: Callable[[], object]) -> None:
+    def _on_thread(self, worker: CleanerWorker, work: Callable[[], object]) -> None:
         """Run `work` on the worker's thread, or inline if the worker has stopped. Errors are ignored."""
         (InlineIo() if worker.is_stopped else worker.thread).submit(work, _nothing)
 
-    def _ended(self, worker: Worker, cleaning: Cleaning, error: Exception | None) -> None:
+    def _ended(self, worker: CleanerWorker, cleaning: RunningPass, error: Exception | None) -> None:
         worker.cleaning = None
         key, log = cleaning.key, cleaning.log
         del self.in_progress[key]
@@ -457,16 +463,16 @@ class LogCleaner:
                 self._candidates.give_up(key, log, error)
         if not worker.is_stopped:
             if log.config.is_compact and self._is_current(cleaning):
-                self._delete_of(log, self._kafka_clock.time_ms())
+                self._apply_retention(log, self._kafka_clock.time_ms())
             worker.lane.do(
                 self._guarded(worker, self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
             )
 
-    def _after_pass(self, worker: Worker, delay_ms: float) -> Iterator[None]:
+    def _after_pass(self, worker: CleanerWorker, delay_ms: float) -> Iterator[None]:
         yield from self._delete_old_segments()
         self._rest(worker, delay_ms)
 
-    def _succeeded(self, cleaning: Cleaning) -> None:
+    def _succeeded(self, cleaning: RunningPass) -> None:
         key, log, run = cleaning.key, cleaning.log, cleaning.run
         self.offsets[key] = run.end_offset
         if self._candidates.ordered.pop(key, None) is not None and run.end_offset < cleaning.dirt.upper_bound_offset:

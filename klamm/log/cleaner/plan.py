@@ -161,7 +161,7 @@ def is_due(log: PartitionLog, dirt: Dirtiness) -> bool:
     return (dirt.delay_ms > 0 and dirt.cleanable_bytes > 0) or dirt.ratio > log.config.min_cleanable_dirty_ratio
 
 
-def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], CleaningPlan]:
+def prepare_plan(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], CleaningPlan]:
     """Capture the log's state, and return a function that builds the plan from it.
 
     Call that function off the event loop, because it reads files and may copy a lot of data. It raises OSError or
@@ -197,7 +197,7 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
     return make
 
 
-def grouped(
+def group_segments(
     segments: list[PlannedSegment], index_bytes: list[tuple[int, int]], planned: CleaningPlan
 ) -> list[list[PlannedSegment]]:
     """Split the segments into groups of adjacent segments, each of which is cleaned into one segment.

@@ -64,7 +64,7 @@ def put_keys(data: bytes, position: int, end: int, count: int, base_offset: int,
     _check_end(position, end)
 
 
-class Kept(NamedTuple):
+class KeptRecords(NamedTuple):
     """The records of a batch that compaction keeps.
 
     `starts` has their positions, and `keyless` counts the records that were dropped for having no key.
@@ -84,7 +84,7 @@ def kept_records(
     lookup: Callable[[bytes, int], int],
     latest_offset: int,
     keeps_tombstones: bool,
-) -> Kept:
+) -> KeptRecords:
     """Select the records that a pass keeps. `lookup` queries the offset map, which covers up to `latest_offset`.
 
     All records after `latest_offset` are kept, and so is the latest record of each key unless it is an expired
@@ -141,7 +141,7 @@ def kept_records(
                 keep(start)
                 has_tombstone = True
     _check_end(position, end)
-    return Kept(starts, has_tombstone, keyless)
+    return KeptRecords(starts, has_tombstone, keyless)
 
 
 def _check_end(position: int, end: int) -> None:

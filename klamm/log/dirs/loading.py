@@ -33,7 +33,7 @@ _REPORT_INTERVAL_MS: Final = 5000
 Progress = Callable[[int, int], None]
 
 
-class Loading:
+class LogLoader:
     """Opens the logs of some directories. Call `run` once; the results are in the attributes."""
 
     def __init__(

@@ -20,7 +20,7 @@ from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.log.dirs.deleted_partitions import DeletedPartitions
 from klamm.log.dirs.directories import Directories
 from klamm.log.dirs.leftovers import begin_delete, leave_alone, make_stray
-from klamm.log.dirs.loading import Loading, Progress
+from klamm.log.dirs.loading import LogLoader, Progress
 from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, take_offline
 from klamm.log.disk import checkpoint
@@ -186,12 +186,12 @@ class LogDirs(Directories):
         survey: DirectoryScan,
         config_of: Callable[[str], LogConfig] | None = None,
         progress: Progress | None = None,
-    ) -> Loading:
+    ) -> LogLoader:
         """Return the loader for the scanned partitions. This is the second step of `load`.
 
         The caller executes the loader's `run`, which may call `progress` on any thread.
         """
-        return Loading(
+        return LogLoader(
             survey.prepare(self.default_config.file_delete_delay_ms),
             config_of or (lambda _: self.default_config),
             survey.assigned_directory,
@@ -200,7 +200,7 @@ class LogDirs(Directories):
             progress=progress,
         )
 
-    def finish_load(self, loading: Loading) -> None:
+    def finish_load(self, loading: LogLoader) -> None:
         """Start serving the loaded logs. This is the last step of `load`.
 
         Raises LogDirError, or any other error from loading that makes startup fail.
@@ -228,7 +228,7 @@ class LogDirs(Directories):
             if any(log.recovery_point < plan.recovery_points.get((log.topic, log.partition), 0) for log in logs):
                 self._recovery_point_lowered(plan.directory)  # the old checkpoint must not cover new records
 
-    def _add_loaded(self, log: PartitionLog, loading: Loading) -> None:
+    def _add_loaded(self, log: PartitionLog, loading: LogLoader) -> None:
         """Serve a loaded log. If two directories have the partition, prefer the non-empty copy, then the
         assigned one.
         """

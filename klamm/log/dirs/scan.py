@@ -56,7 +56,7 @@ class DirectoryPlan(NamedTuple):
     """Logs that the last shutdown did not close. They are recovered from their first offset."""
 
 
-class _Found(NamedTuple):
+class _PartitionDir(NamedTuple):
     """A partition directory that the scan has found."""
 
     plan: DirectoryPlan
@@ -85,14 +85,14 @@ class DirectoryScan:
         self.plans: list[DirectoryPlan] = []
         self.assigned_directory = assigned_directory
         self._ids = ids
-        self._moved: list[_Found] = []
+        self._moved: list[_PartitionDir] = []
         """Future logs that are already in the directory that the metadata assigns to their replica."""
-        self._strays: dict[TopicPartition, list[_Found]] = {}
+        self._strays: dict[TopicPartition, list[_PartitionDir]] = {}
         """Non-empty stray directories of replicas that the metadata assigns to this node."""
-        self._emptied: list[_Found] = []
+        self._emptied: list[_PartitionDir] = []
         """Partition directories whose segments were removed from outside."""
-        self._dropped: list[_Found] = []
-        self._others: list[_Found] = []
+        self._dropped: list[_PartitionDir] = []
+        self._others: list[_PartitionDir] = []
         for directory, is_clean in directories.items():
             try:
                 if directory.failure is None:
@@ -132,16 +132,16 @@ class DirectoryScan:
                     f"{path} is not a partition directory: move it elsewhere, a log directory must have no others"
                 )
             if parsed.suffix:
-                self._add_suffixed(_Found(plan, name, parsed))
+                self._add_suffixed(_PartitionDir(plan, name, parsed))
             elif is_clean and plan.recovery_points.get(parsed[:2], 0) > 0 and not _has_segment(disk, path):
-                self._emptied.append(_Found(plan, name, parsed))
+                self._emptied.append(_PartitionDir(plan, name, parsed))
             else:
                 plan.names.append((name, parsed))
 
-    def _add_suffixed(self, entry: _Found) -> None:
+    def _add_suffixed(self, entry: _PartitionDir) -> None:
         directory, suffix = entry.plan.directory, entry.parsed.suffix
         if suffix == FUTURE_SUFFIX and self.assigned_directory is not None:
-            if self._home_of(entry) == self._ids[directory.path]:
+            if self._assigned_directory_of(entry) == self._ids[directory.path]:
                 self._moved.append(entry)
             else:
                 entry.plan.names.append((entry.name, entry.parsed))
@@ -149,19 +149,19 @@ class DirectoryScan:
         self._others.append(entry)
         if suffix == STRAY_SUFFIX:
             try:
-                if self._home_of(entry) is not None and has_records(directory.disk, entry.path):
+                if self._assigned_directory_of(entry) is not None and has_records(directory.disk, entry.path):
                     self._strays.setdefault(entry.key, []).append(entry)
             except OSError as error:
                 _logger.warning("cannot read %s: %s", entry.path, error)
 
-    def _home_of(self, entry: _Found) -> bytes | None:
+    def _assigned_directory_of(self, entry: _PartitionDir) -> bytes | None:
         """Return the id of the log directory that the metadata assigns to this partition and topic id, or None."""
         topic_id = topic_id_of(entry.plan.directory.disk, entry.path)
         if topic_id is None or self.assigned_directory is None:
             return None
         return self.assigned_directory(*entry.key, topic_id)
 
-    def _is_only_copy(self, strays: list[_Found]) -> bool:
+    def _is_only_copy(self, strays: list[_PartitionDir]) -> bool:
         """Return whether a stray is the only copy of its partition's records. An offline directory may hold another."""
         first = strays[0]
         if len(strays) > 1 or self._has_offline or any(entry.key == first.key for entry in self._moved):
@@ -176,7 +176,9 @@ class DirectoryScan:
         """
         for plan in self.plans:
             disk = plan.directory.disk
-            for entry in [_Found(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix]:
+            for entry in [
+                _PartitionDir(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix
+            ]:
                 if disk.exists(f"{entry.path}/{REFILLING}") and not has_records(disk, entry.path):
                     plan.names.remove((entry.name, entry.parsed))
                     self._dropped.append(entry)
@@ -214,7 +216,7 @@ class DirectoryScan:
             self._take_place(entry, "it has the only records of a replica of this node", delete_delay_ms)
         return [plan for plan in self.plans if plan.directory.failure is None]
 
-    def _take_place(self, entry: _Found, reason: str, delete_delay_ms: int) -> None:
+    def _take_place(self, entry: _PartitionDir, reason: str, delete_delay_ms: int) -> None:
         """Make a future or stray directory the replica's log, and delete the log that it replaces."""
         topic, partition = entry.key
         old = f"{topic}-{partition}", PartitionName(topic, partition)

@@ -16,7 +16,7 @@ from typing import Final
 
 from klamm.log.disk.disk import Buffer, File, Lock, LockedError
 from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
-from klamm.log.disk.unsynced import DirectoryNode, FileNode, Names, Node
+from klamm.log.disk.unsynced import DirectoryNode, DirectoryTree, FileNode, Node
 from klamm.runtime.entropy import SeededEntropy
 
 _SPACE: Final = 1 << 40
@@ -54,7 +54,7 @@ class FaultyDisk(DiskFaults):
         self._open: list[FaultyFile] = []
         self._mappings: list[weakref.ref[_Mapping]] = []
         self._entropy = SeededEntropy(seed)
-        self._names = Names(is_ordered=is_ordered)
+        self._names = DirectoryTree(is_ordered=is_ordered)
         self._locked: set[str] = set()
         self._life = 0
         self._mutex = threading.RLock()

@@ -170,7 +170,7 @@ Step: TypeAlias = tuple[Entry, ...]
 """The name changes that one create, remove or rename makes atomically."""
 
 
-class Names:
+class DirectoryTree:
     """The directory tree of a file system, and its unsynced name changes.
 
     With `is_ordered`, names are journaled (XFS, ext4): a change is on the disk only if all earlier ones are, and

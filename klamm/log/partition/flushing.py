@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from klamm.log.segment.segments import Segments
 
 
-class Flushing:
+class FlushState:
     """The flush state of one log. All flushes requested while one runs share the next one (group commit)."""
 
     __slots__ = (

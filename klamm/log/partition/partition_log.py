@@ -22,14 +22,14 @@ from klamm.kproto.records import HEADER
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
 from klamm.log.partition import partition_metadata, validation
-from klamm.log.partition.flushing import Flushing, sync_file
+from klamm.log.partition.flushing import FlushState, sync_file
 from klamm.log.partition.jobs import LogJobs
 from klamm.log.partition.log_reader import EMPTY, FetchData, LogReader
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.log.partition.record_checks import is_ordinary
 from klamm.log.partition.truncation import FileCut, Truncation
 from klamm.log.producers import producer_snapshot
-from klamm.log.producers.producer_replay import Snapshots, aborted_of, load_producers
+from klamm.log.producers.producer_replay import ProducerSnapshots, aborted_of, load_producers
 from klamm.log.producers.producer_state import read_marker
 from klamm.log.segment.segment import LogSegment
 from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem, rename_all
@@ -153,7 +153,7 @@ class PartitionLog:
         """(end offset, segment, end position, reply) of each write on the writer thread, the oldest first."""
         self.reader = LogReader(segments)
         self.jobs = LogJobs(log_dir, directory)
-        self.flushing = Flushing(
+        self.flushing = FlushState(
             log_dir.disk, directory, log_dir.path, recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files
         )
         self._snapshot_offset = snapshot_offset
@@ -271,7 +271,7 @@ class PartitionLog:
             written = self._write(segment, position, batch, size, last_offset + 1)
         except Exception as error:
             if not isinstance(error, OSError) and self.log_dir.failure is None:
-                self._take_back(first_offset, segment, position)
+                self._undo_append(first_offset, segment, position)
             raise
         if last_offset - self.flushing.synced_offset >= config.flush_messages - 1:
             written = self.flush(required_offset=last_offset + 1)
@@ -366,7 +366,7 @@ class PartitionLog:
         except Exception as error:
             if isinstance(error, OSError) or self.log_dir.failure is not None:
                 raise
-            self._take_back(first_offset, segment, position)
+            self._undo_append(first_offset, segment, position)
             if not begin:
                 raise
             # The written batches stay in the log. The rest is fetched again, and raises the error then.
@@ -459,7 +459,7 @@ class PartitionLog:
             return self.truncation.waiting[-1][1]
         return self.pending_writes[-1][3] if self.pending_writes else None
 
-    def _take_back(self, offset: int, segment: LogSegment, position: int) -> None:
+    def _undo_append(self, offset: int, segment: LogSegment, position: int) -> None:
         """Undo an append that failed before its first byte was written: forget `offset` and all later ones.
 
         `position` is that of its first batch in `segment`. Raises KafkaError: KAFKA_STORAGE_ERROR.
@@ -490,7 +490,7 @@ class PartitionLog:
         """Rebuild the producer state at the end of a truncated log, and remove the snapshots beyond that end."""
         disk, directory = self.log_dir.disk, self.directory
         forget_before_ms = self.log_dir.forget_producers_before_ms
-        snapshots = Snapshots(disk, directory, disk.list_directory(directory), forget_before_ms)
+        snapshots = ProducerSnapshots(disk, directory, disk.list_directory(directory), forget_before_ms)
         start, end = self.log_start_offset, self.log_end_offset
         snapshots.keep_between(start, end)
         producers = self.producers
@@ -911,7 +911,7 @@ class PartitionLog:
         """Truncate the log in memory, and return the job that truncates its files."""
         is_start_lower = start_offset < self.log_start_offset
         must_lower = end_offset < self.flushing.synced_offset
-        reads_producers = not self._take_producers_back(end_offset)
+        reads_producers = not self._rewind_producers(end_offset)
         self.active_segment = last
         last.configure(self.config)
         self.reader.forget_positions()
@@ -932,7 +932,7 @@ class PartitionLog:
             cut.checkpoints += (checkpoint.RECOVERY_POINT, checkpoint.CLEANER_OFFSET)
         return cut
 
-    def _take_producers_back(self, end_offset: int) -> bool:
+    def _rewind_producers(self, end_offset: int) -> bool:
         """Try to rewind the producer state to `end_offset` without reading the log. Return whether that worked."""
         producers = self.producers
         if any(cut.reads_producers for cut in self.truncation.cuts):

@@ -27,7 +27,7 @@ INT64_MIN: Final = -INT64_MAX - 1
 
 WALKED_AT_ONCE_BYTES: Final = 1 << 22 if native.IS_ON else 1 << 17
 """The most record data that is validated on the event loop. It takes a few milliseconds, even with tiny records."""
-OPENED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
+DECOMPRESSED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
 """The most data that is decompressed on the event loop, which takes a few milliseconds."""
 SMALL_BYTES: Final = 1 << 17
 """Batches that decompress to at most this size are decompressed in one call."""
@@ -81,7 +81,7 @@ def takes_long(size: int, codec: int, config: LogConfig) -> bool:
     """Return whether a batch is so large that validating it would block the event loop."""
     if config.target_codec not in (None, codec):
         return size > REBUILT_AT_ONCE_BYTES
-    return size > (OPENED_AT_ONCE_BYTES if codec else WALKED_AT_ONCE_BYTES)
+    return size > (DECOMPRESSED_AT_ONCE_BYTES if codec else WALKED_AT_ONCE_BYTES)
 
 
 def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
@@ -152,7 +152,7 @@ def _unexpected(message: str) -> KafkaError:
 def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
     """Decompress the batch's records. Raises KafkaError or TakesLong."""
     if at_once:
-        limit = REBUILT_AT_ONCE_BYTES if is_rebuilt else OPENED_AT_ONCE_BYTES
+        limit = REBUILT_AT_ONCE_BYTES if is_rebuilt else DECOMPRESSED_AT_ONCE_BYTES
         # zstd decompresses in tiny steps if the limit is low. Stopping here is faster.
         is_zstd = batch.compression == compression.ZSTD
         buffer: bytearray | mmap.mmap = bytearray()

@@ -21,7 +21,7 @@ from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.segment_recovery import read_valid_part
 from klamm.log.partition.swap import finish_swaps
-from klamm.log.producers.producer_replay import Snapshots, check_txn_index, load_producers
+from klamm.log.producers.producer_replay import ProducerSnapshots, check_txn_index, load_producers
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment, ValidPart
 from klamm.log.segment.segment_file import (
@@ -115,7 +115,7 @@ def open_log(
     return log
 
 
-class _Found(NamedTuple):
+class _LoadedLog(NamedTuple):
     """The state loaded from a partition directory. Without a producer snapshot, `snapshot_offset` is the log start."""
 
     segments: list[LogSegment]
@@ -138,10 +138,10 @@ def _load(
     now_ms: int,
     forget_before_ms: int,
     obsolete: set[str] | None,
-) -> _Found:
+) -> _LoadedLog:
     names = _clear(disk, directory)
     segments = _find_segments(disk, directory, names, config, now_ms)
-    snapshots = Snapshots(disk, directory, names, forget_before_ms, obsolete)
+    snapshots = ProducerSnapshots(disk, directory, names, forget_before_ms, obsolete)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
     is_read = was_unclean = unread < len(segments)
@@ -182,7 +182,7 @@ def _load(
     snapshot_offset = snapshots.newest(start_offset)
     for segment in segments[:-1]:
         segment.is_sealed = True
-    return _Found(segments, epochs, producers, start_offset, end_offset, snapshot_offset, gap_offset)
+    return _LoadedLog(segments, epochs, producers, start_offset, end_offset, snapshot_offset, gap_offset)
 
 
 # -- files --
@@ -253,7 +253,7 @@ def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> Lead
 # -- segments below the recovery point --
 
 
-def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: Snapshots, start: int) -> None:
+def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: ProducerSnapshots, start: int) -> None:
     """Rebuild missing indexes, and check the aborted transactions against the batches."""
     known = set(names)
     for index, segment in enumerate(segments):
@@ -309,7 +309,7 @@ def _recover(
     first: int,
     epochs: LeaderEpochs,
     producers: ProducerState,
-    snapshots: Snapshots,
+    snapshots: ProducerSnapshots,
     log_start_offset: int,
     now_ms: int,
 ) -> int:

@@ -17,7 +17,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk import checkpoint
 from klamm.log.disk.log_dir import FileInUse, TooManyOpenFiles
 from klamm.log.partition import epoch_checkpoint
-from klamm.log.producers.producer_replay import Snapshots, load_producers
+from klamm.log.producers.producer_replay import ProducerSnapshots, load_producers
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
 from klamm.log.segment.segment_file import rename_all
@@ -89,7 +89,7 @@ class FileCut:
         disk, directory = self._disk, self._directory
         if not self.deleted:  # otherwise this is a retry, and a new segment may have the name of a removed one
             self.deleted = rename_all(disk, [pair for each in self._removed for pair in each.renames_to_deleted()])
-        snapshots = Snapshots(disk, directory, disk.list_directory(directory), self._forget_before_ms)
+        snapshots = ProducerSnapshots(disk, directory, disk.list_directory(directory), self._forget_before_ms)
         snapshots.keep_between(self._start_offset, self._end_offset)
         if self.preallocated_bytes is not None:
             self._make_segment(self.preallocated_bytes)
@@ -135,7 +135,7 @@ class FileCut:
         self._disk.rename(f"{self._path}.tmp", self._path)
         self._disk.fsync_directory(self._directory)
 
-    def _read_producers(self, snapshots: Snapshots) -> None:
+    def _read_producers(self, snapshots: ProducerSnapshots) -> None:
         """Rebuild the producer state from the newest snapshot, through separate file descriptors."""
         segments = []
         for base_offset, size in self._segments:

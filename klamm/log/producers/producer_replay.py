@@ -28,7 +28,7 @@ _logger = logging.getLogger(__name__)
 _SEQUENCE_MAX: Final = 0x7FFFFFFF
 
 
-class Snapshots:
+class ProducerSnapshots:
     """The producer snapshot files in a partition's directory, by offset.
 
     A producer is loaded only if its last record is newer than `forget_before_ms` or its transaction is open. If
@@ -139,7 +139,7 @@ def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int)
 def load_producers(
     producers: ProducerState,
     segments: list[LogSegment],
-    snapshots: Snapshots,
+    snapshots: ProducerSnapshots,
     start: int,
     end: int,
     keep_at: Collection[int] = (),
@@ -169,7 +169,7 @@ def covering(segments: list[LogSegment], offset: int) -> list[LogSegment]:
     return segments[max(first, 0) :]
 
 
-def check_txn_index(segments: list[LogSegment], place: int, snapshots: Snapshots, start: int) -> None:
+def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerSnapshots, start: int) -> None:
     """Rebuild the index of aborted transactions of `segments[place]` if it does not match the batches.
 
     `start` is the log's start offset. Only existing entries are checked: a missing one is not detected.

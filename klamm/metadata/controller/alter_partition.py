@@ -13,7 +13,7 @@ from klamm.kproto.messages.alter_partition import AlterPartitionRequest, AlterPa
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
-from klamm.metadata.controller.partition_change import Target, change_partition
+from klamm.metadata.controller.partition_change import PartitionTarget, change_partition
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import NO_LEADER_CHANGE, RECOVERED, RECOVERING, PartitionRegistration
@@ -75,7 +75,7 @@ class IsrControl:
         members = _members(requested)
         if code := _validate(request.broker_id, partition, requested, members) or self._validate_members(members):
             return _failed(requested, code)
-        target = Target(
+        target = PartitionTarget(
             isr=[member.broker_id for member in members], leader_recovery_state=requested.leader_recovery_state
         )
         rules = self._leadership.rules_of(topic)(partition)

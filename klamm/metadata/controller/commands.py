@@ -29,7 +29,7 @@ _AGAIN_MS: Final = 10.0
 _REASON_LENGTH_MAX: Final = 1000
 
 
-class Commands:
+class CommandQueue:
     """The queue that runs commands on the controller's `driver`."""
 
     def __init__(self, driver: Driver[Message], steps: Scheduler) -> None:

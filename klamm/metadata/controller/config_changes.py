@@ -65,7 +65,7 @@ class Alteration(NamedTuple):
     value: str | None
 
 
-class Failure(NamedTuple):
+class ApiError(NamedTuple):
     """An error of one item of a request."""
 
     code: int
@@ -78,19 +78,19 @@ def parse_node_id(name: str) -> int | None:
     return node_id if match and -(1 << 31) <= (node_id := int(match[1] + match[2])) < 1 << 31 else None
 
 
-def malformed(changes: Sequence[Alteration]) -> Failure | None:
+def malformed(changes: Sequence[Alteration]) -> ApiError | None:
     """Return the error for too many changes, duplicate keys, null values or unknown operations, or None."""
     if len(changes) > CHANGES_MAX:
-        return Failure(errors.INVALID_REQUEST, f"More than {CHANGES_MAX} config keys for one resource")
+        return ApiError(errors.INVALID_REQUEST, f"More than {CHANGES_MAX} config keys for one resource")
     if len({change.key for change in changes}) != len(changes):
-        return Failure(errors.INVALID_REQUEST, "Error due to duplicate config keys")
+        return ApiError(errors.INVALID_REQUEST, "Error due to duplicate config keys")
     nulls = [change.key for change in changes if change.value is None and change.operation != DELETE]
     if nulls:
-        return Failure(errors.INVALID_REQUEST, f"Null value not supported for : {', '.join(nulls)}")
+        return ApiError(errors.INVALID_REQUEST, f"Null value not supported for : {', '.join(nulls)}")
     for change in changes:
         # In Kafka this is an internal error, and the controller resigns. The client needs a response instead.
         if change.operation not in (SET, DELETE, APPEND, SUBTRACT):
-            return Failure(errors.INVALID_REQUEST, f"Unknown operation {change.operation} for {change.key}")
+            return ApiError(errors.INVALID_REQUEST, f"Unknown operation {change.operation} for {change.key}")
     return None
 
 

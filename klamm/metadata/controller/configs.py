@@ -18,8 +18,8 @@ from klamm.metadata.controller.config_changes import (
     CHANGES_MAX,
     SET,
     Alteration,
+    ApiError,
     ConfigRules,
-    Failure,
     malformed,
     parse_node_id,
     value_after,
@@ -56,7 +56,7 @@ _NOT_A_SUBSET = (
     "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration "
     "value."
 )
-_DUPLICATE = Failure(errors.INVALID_REQUEST, "Each resource must appear at most once.")
+_DUPLICATE = ApiError(errors.INVALID_REQUEST, "Each resource must appear at most once.")
 _RESOURCE_TYPES = (TOPIC_RESOURCE, BROKER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE)
 
 
@@ -112,7 +112,7 @@ class ConfigControl:
                 _DUPLICATE if resource in duplicates else malformed(changes) or _invalid_resource(resource, is_direct)
             )
             if failure is None and is_direct and resource[0] == BROKER_RESOURCE:
-                failure = self._unchecked_paths(resource, changes)
+                failure = self._check_cordoned_dirs(resource, changes)
             if failure is None:
                 named = {change.key for change in changes}
                 current = self._state().config(*resource) if is_replacement else ()
@@ -127,14 +127,14 @@ class ConfigControl:
             )
         return rows, records
 
-    def _unchecked_paths(self, resource: ConfigResource, changes: Sequence[Alteration]) -> Failure | None:
+    def _check_cordoned_dirs(self, resource: ConfigResource, changes: Sequence[Alteration]) -> ApiError | None:
         """Refuse additions to `cordoned.log.dirs` that no broker has validated, as only it knows its directories."""
         current = self._state().config(*resource)
         for change in changes:
             if change.key == CORDONED_LOG_DIRS and is_cordoned_log_dirs_supported(self._state().metadata_version):
                 after = value_after(self._rules, BROKER_RESOURCE, current, change) or ""
                 if not _entries(after) <= _entries(current.get(change.key, "")):
-                    return Failure(errors.INVALID_CONFIG, _NOT_A_SUBSET)
+                    return ApiError(errors.INVALID_CONFIG, _NOT_A_SUBSET)
         return None
 
     def alter(
@@ -144,7 +144,7 @@ class ConfigControl:
         records: list[Message],
         deleted: Sequence[str] = (),
         is_new: bool = False,
-    ) -> Failure | None:
+    ) -> ApiError | None:
         """Validate the changes to one resource and add their records to `records`, or return the error.
 
         `deleted` lists further keys to reset. `is_new` means that the same batch creates the topic.
@@ -155,7 +155,7 @@ class ConfigControl:
             try:
                 new = value_after(self._rules, resource[0], current, change)
             except KafkaError as error:
-                return Failure(error.code, error.message)
+                return ApiError(error.code, error.message)
             # A broker reloads what a config refers to, such as a key store, even with the same value (KAFKA-14136).
             if new != current.get(change.key) or resource[0] == BROKER_RESOURCE:
                 altered.append(_record(resource, change.key, new))
@@ -174,15 +174,15 @@ class ConfigControl:
         implied: Sequence[ConfigRecord],
         current: Mapping[str, str],
         is_new: bool,
-    ) -> Failure | None:
+    ) -> ApiError | None:
         after = dict(current)
         for record in (*altered, *implied):
             if resource[0] == BROKER_RESOURCE and (forbidden := self._forbidden_by_level(record)) is not None:
-                return Failure(errors.INVALID_CONFIG, forbidden)
+                return ApiError(errors.INVALID_CONFIG, forbidden)
             if record.value is None:
                 after.pop(record.name, None)
             elif len(record.value.encode()) > _VALUE_BYTES_MAX:
-                return Failure(errors.INVALID_CONFIG, _VALUE_TOO_LONG)
+                return ApiError(errors.INVALID_CONFIG, _VALUE_TOO_LONG)
             else:
                 after[record.name] = record.value
         if (invalid := _invalid_name(resource)) is not None:
@@ -190,18 +190,18 @@ class ConfigControl:
         try:
             self._rules.validate(*resource, after, current)
         except KafkaError as error:
-            return Failure(error.code, error.message)
+            return ApiError(error.code, error.message)
         return None if is_new else self._missing(*resource)
 
-    def _missing(self, resource_type: int, name: str) -> Failure | None:
+    def _missing(self, resource_type: int, name: str) -> ApiError | None:
         """Return the error for a topic that does not exist or a node that is not registered, or None."""
         image = self._state()
         if resource_type == TOPIC_RESOURCE and name not in image.topics.by_name:
-            return Failure(errors.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
+            return ApiError(errors.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
         if resource_type == BROKER_RESOURCE and name:
             node_id = parse_node_id(name)
             if node_id not in image.cluster.brokers and node_id not in image.cluster.controllers:
-                return Failure(errors.BROKER_ID_NOT_REGISTERED, f"No node with id {node_id} found.")
+                return ApiError(errors.BROKER_ID_NOT_REGISTERED, f"No node with id {node_id} found.")
         return None
 
     def _forbidden_by_level(self, record: ConfigRecord) -> str | None:
@@ -244,25 +244,25 @@ def _duplicates(resources: Iterable[ConfigResource]) -> Work[set[ConfigResource]
     return duplicates
 
 
-def _invalid_resource(resource: ConfigResource, is_direct: bool) -> Failure | None:
+def _invalid_resource(resource: ConfigResource, is_direct: bool) -> ApiError | None:
     """Check the resource type and node id. Kafka's controllers and brokers word these errors differently."""
     resource_type, name = resource
     if resource_type not in _RESOURCE_TYPES:
-        return Failure(errors.INVALID_REQUEST, f"Unknown resource type {resource_type}{'.' if is_direct else ''}")
+        return ApiError(errors.INVALID_REQUEST, f"Unknown resource type {resource_type}{'.' if is_direct else ''}")
     if resource_type == BROKER_RESOURCE and name and not is_direct and parse_node_id(name) is None:
-        return Failure(errors.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}")
+        return ApiError(errors.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}")
     return None
 
 
-def _invalid_name(resource: ConfigResource) -> Failure | None:
+def _invalid_name(resource: ConfigResource) -> ApiError | None:
     resource_type, name = resource
     if resource_type == TOPIC_RESOURCE:
         if not name:
-            return Failure(errors.INVALID_REQUEST, "Default topic resources are not allowed.")
+            return ApiError(errors.INVALID_REQUEST, "Default topic resources are not allowed.")
         reason = invalid_name_reason(name)
-        return None if reason is None else Failure(errors.INVALID_TOPIC_EXCEPTION, reason)
+        return None if reason is None else ApiError(errors.INVALID_TOPIC_EXCEPTION, reason)
     if name or resource_type == BROKER_RESOURCE:
         return None
     if resource_type == GROUP_RESOURCE:
-        return Failure(errors.INVALID_REQUEST, "Default group resources are not allowed.")
-    return Failure(errors.INVALID_REQUEST, "Subscription name can't be empty")
+        return ApiError(errors.INVALID_REQUEST, "Default group resources are not allowed.")
+    return ApiError(errors.INVALID_REQUEST, "Subscription name can't be empty")

@@ -14,7 +14,7 @@ from klamm.kproto.messages.elect_leaders import ElectLeadersRequest, ElectLeader
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, SetTimer
 from klamm.metadata.controller.leadership import Leadership, select
-from klamm.metadata.controller.partition_change import Election, Target, change_partition
+from klamm.metadata.controller.partition_change import Election, PartitionTarget, change_partition
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
@@ -134,7 +134,7 @@ class ElectionControl:
         rules_of = self._leadership.rules_of(topic)
         for number, partition in partitions:
             rules = rules_of(partition)._replace(election=election)
-            record = change_partition(partition, topic.topic_id, number, rules, Target())
+            record = change_partition(partition, topic.topic_id, number, rules, PartitionTarget())
             if record is not None:
                 records.append(record)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from klamm.kproto.formats.metadata_records import PartitionChangeRecord
 from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.log.log_config import is_true
-from klamm.metadata.controller.partition_change import Election, ElectionRules, Target, change_partition
+from klamm.metadata.controller.partition_change import Election, ElectionRules, PartitionTarget, change_partition
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
@@ -88,10 +88,10 @@ class Leadership:
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
         rules = self.rules_of(topic)(partition)._replace(election=Election.ONLINE)
-        target = Target(directories={broker_id: directory})
+        target = PartitionTarget(directories={broker_id: directory})
         if directory == LOST_DIR:
             target = target._replace(unclean_shutdown=broker_id)
-        heir = self._heir(partition, broker_id, directory, rules)
+        heir = self._next_last_known_leader(partition, broker_id, directory, rules)
         if heir is None:
             return change_partition(partition, topic_id, partition_id, rules, target)
         if not rules.elr_enabled:
@@ -101,7 +101,7 @@ class Leadership:
             record.last_known_elr = [heir]
         return record
 
-    def _heir(
+    def _next_last_known_leader(
         self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
     ) -> int | None:
         """Choose the replica that a leaderless partition should wait for if its last leader has lost its
@@ -184,7 +184,7 @@ class Leadership:
             rules_of = self.rules_of(topic, remove, add, unclean)
             for partition_id, partition in partitions:
                 isr = [broker_id for broker_id in partition.isr if broker_id not in (remove, unclean)]
-                target = Target(isr=isr, unclean_shutdown=unclean)
+                target = PartitionTarget(isr=isr, unclean_shutdown=unclean)
                 record = change_partition(partition, topic.topic_id, partition_id, rules_of(partition), target)
                 if record is not None:
                     records.append(record)

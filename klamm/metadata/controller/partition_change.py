@@ -47,7 +47,7 @@ class ElectionRules(NamedTuple):
     default_directory: Callable[[int], bytes] = _unassigned
 
 
-class Target(NamedTuple):
+class PartitionTarget(NamedTuple):
     """The requested state of a partition. A field that is None stays unchanged.
 
     `unclean_shutdown` is a broker that may have lost records, and is therefore also removed from the ELR. `directories`
@@ -69,7 +69,7 @@ class _Elected(NamedTuple):
 
 
 def change_partition(
-    partition: PartitionRegistration, topic_id: bytes, partition_id: int, rules: ElectionRules, target: Target
+    partition: PartitionRegistration, topic_id: bytes, partition_id: int, rules: ElectionRules, target: PartitionTarget
 ) -> PartitionChangeRecord | None:
     """Return the record that moves the partition to `target` and elects a leader, or None if nothing changes.
 

@@ -22,7 +22,7 @@ from klamm.kproto.messages.list_partition_reassignments import (
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
-from klamm.metadata.controller.partition_change import Election, Target, change_partition
+from klamm.metadata.controller.partition_change import Election, PartitionTarget, change_partition
 from klamm.metadata.controller.placement import check_manual_assignment, misassigned
 from klamm.metadata.controller.reassignment import is_reassigning, reassign, replication_factor, revert
 from klamm.metadata.image.image import MetadataImage
@@ -135,7 +135,7 @@ class ReassignmentControl:
                 f"Unable to revert partition assignment for {topic.name}:{partition_id} because it would require an "
                 "unclean leader election."
             )
-        target = Target(isr=before.isr, replicas=before.replicas, removing=(), adding=())
+        target = PartitionTarget(isr=before.isr, replicas=before.replicas, removing=(), adding=())
         rules = self._leadership.rules_of(topic)(partition)
         return change_partition(partition, topic.topic_id, partition_id, rules, target)
 
@@ -154,7 +154,7 @@ class ReassignmentControl:
             raise KafkaError(errors.INVALID_REPLICATION_FACTOR, message)
         new = reassign(partition.replicas, replicas)
         # As in Kafka, an empty list does not replace the removing and adding replicas of a previous reassignment.
-        target = Target(replicas=new.replicas, removing=new.removing or None, adding=new.adding or None)
+        target = PartitionTarget(replicas=new.replicas, removing=new.removing or None, adding=new.adding or None)
         rules = self._leadership.rules_of(topic)(partition)._replace(election=Election.ONLINE)
         return change_partition(partition, topic.topic_id, partition_id, rules, target)
 

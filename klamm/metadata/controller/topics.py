@@ -16,7 +16,7 @@ from klamm.kproto.formats.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
-from klamm.metadata.controller.config_changes import CHANGES_MAX, SET, Alteration, ConfigRules, Failure
+from klamm.metadata.controller.config_changes import CHANGES_MAX, SET, Alteration, ApiError, ConfigRules
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.controller.placement import UsableBroker, check_manual_assignment, misassigned, place
 from klamm.metadata.controller.topic_names import (
@@ -77,7 +77,7 @@ class TopicControl:
             self._limit_partitions(valid)
         except KafkaError as error:
             # The response has no error for the whole request, so every topic gets it.
-            failed = [_failed(name, Failure(error.code, error.message)) for name in counts]
+            failed = [_failed(name, ApiError(error.code, error.message)) for name in counts]
             return Decision(CreateTopicsResponse(throttle_time_ms=0, topics=failed), [])
         collisions, cases = self._collisions(valid), CaseCollisions(self._state())
         records: list[Message] = []
@@ -91,10 +91,10 @@ class TopicControl:
                 results.append(result)
         for name, count in counts.items():
             if count > 1:
-                results.append(_failed(name, Failure(errors.INVALID_REQUEST, "Duplicate topic name.")))
+                results.append(_failed(name, ApiError(errors.INVALID_REQUEST, "Duplicate topic name.")))
             elif name == CLUSTER_METADATA:
                 message = f"Creation of internal topic {CLUSTER_METADATA} is prohibited."
-                results.append(_failed(name, Failure(errors.INVALID_REQUEST, message)))
+                results.append(_failed(name, ApiError(errors.INVALID_REQUEST, message)))
         response = CreateTopicsResponse(throttle_time_ms=0, topics=results)
         return Decision(response, [] if request.validate_only else records)
 
@@ -159,12 +159,12 @@ class TopicControl:
         descriptions: _ConfigDescriptions,
     ) -> Work[Result]:
         reason = invalid_name_reason(topic.name) or cases.reason(topic.name)
-        failure = Failure(errors.INVALID_TOPIC_EXCEPTION, reason) if reason else None
+        failure = ApiError(errors.INVALID_TOPIC_EXCEPTION, reason) if reason else None
         if has_collision_chars(topic.name) and (other := collisions.get(unify_collision_chars(topic.name))):
             message = f"Topic '{topic.name}' collides with existing topic: {other}"
-            failure = Failure(errors.INVALID_TOPIC_EXCEPTION, message)
+            failure = ApiError(errors.INVALID_TOPIC_EXCEPTION, message)
         if topic.name in self._state().topics.by_name:
-            failure = Failure(errors.TOPIC_ALREADY_EXISTS, f"Topic '{topic.name}' already exists.")
+            failure = ApiError(errors.TOPIC_ALREADY_EXISTS, f"Topic '{topic.name}' already exists.")
         config_records: list[Message] = []
         if failure is None:
             failure = self._new_configs(topic, config_records)
@@ -173,7 +173,7 @@ class TopicControl:
         try:
             partitions = yield from self._assigned(topic) if topic.assignments else self._placed(topic)
         except KafkaError as error:
-            return _failed(topic.name, Failure(error.code, error.message))
+            return _failed(topic.name, ApiError(error.code, error.message))
         topic_id = self._entropy.uuid()
         cases.add(topic.name)
         records.append(TopicRecord(name=topic.name, topic_id=topic_id))
@@ -189,12 +189,12 @@ class TopicControl:
             configs=descriptions.configs(topic),
         )
 
-    def _new_configs(self, topic: CreatableTopic, records: list[Message]) -> Failure | None:
+    def _new_configs(self, topic: CreatableTopic, records: list[Message]) -> ApiError | None:
         if len(topic.configs) > CHANGES_MAX:
-            return Failure(errors.INVALID_REQUEST, f"More than {CHANGES_MAX} config keys for one topic")
+            return ApiError(errors.INVALID_REQUEST, f"More than {CHANGES_MAX} config keys for one topic")
         nulls = [config.name for config in topic.configs if config.value is None]
         if nulls:
-            return Failure(errors.INVALID_CONFIG, f"Null value not supported for topic configs: {','.join(nulls)}")
+            return ApiError(errors.INVALID_CONFIG, f"Null value not supported for topic configs: {','.join(nulls)}")
         values = {config.name: config.value for config in topic.configs}  # the last one of a repeated name counts
         if not values:
             return None
@@ -359,7 +359,7 @@ def _to_records(partitions: Sequence[PartitionRegistration], topic_id: bytes, fi
     return records
 
 
-def _failed(name: str, failure: Failure) -> Result:
+def _failed(name: str, failure: ApiError) -> Result:
     return Result(name=name, error_code=failure.code, error_message=failure.message)
 
 

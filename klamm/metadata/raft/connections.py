@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy
 
 
-class Node(NamedTuple):
+class RaftNode(NamedTuple):
     """The receiver of a request. The ids of bootstrap servers are -2 and below, as their node ids are unknown."""
 
     node_id: int
@@ -27,7 +27,7 @@ class Node(NamedTuple):
 class _Connection:
     __slots__ = ("failed_ms", "node", "request_id", "sent_ms")
 
-    def __init__(self, node: Node, request_id: int, sent_ms: float) -> None:
+    def __init__(self, node: RaftNode, request_id: int, sent_ms: float) -> None:
         self.node = node
         self.request_id = request_id
         self.sent_ms = sent_ms
@@ -35,26 +35,26 @@ class _Connection:
         """When the request failed; None while it is pending."""
 
 
-class Connections:
+class RequestManager:
     """The request state for each node, like Kafka's RequestManager.
 
     A request times out after `request_timeout_ms`, and a failed one is retried after `retry_backoff_ms`.
     """
 
-    def __init__(self, bootstrap: Sequence[Node], request_timeout_ms: float, retry_backoff_ms: float) -> None:
+    def __init__(self, bootstrap: Sequence[RaftNode], request_timeout_ms: float, retry_backoff_ms: float) -> None:
         self.bootstrap = list(bootstrap)
         self._request_timeout_ms = request_timeout_ms
         self._retry_backoff_ms = retry_backoff_ms
         self._connections: dict[int, _Connection] = {}
         self._next_request_id = 0
 
-    def begin(self, node: Node, now_ms: float) -> int:
+    def begin(self, node: RaftNode, now_ms: float) -> int:
         """Register a new request to `node`. Returns its id."""
         self._next_request_id += 1
         self._connections[node.node_id] = _Connection(node, self._next_request_id, now_ms)
         return self._next_request_id
 
-    def source_of(self, request_id: int) -> Node | None:
+    def source_of(self, request_id: int) -> RaftNode | None:
         """Return the destination of a pending request, or None if the request is no longer pending."""
         for connection in self._connections.values():
             if connection.request_id == request_id and connection.failed_ms is None:
@@ -112,7 +112,7 @@ class Connections:
                 return self._timeout_ms(connection)
         return None
 
-    def ready_bootstrap(self, now_ms: float, entropy: Entropy, voters: Sequence[Node]) -> Node | None:
+    def ready_bootstrap(self, now_ms: float, entropy: Entropy, voters: Sequence[RaftNode]) -> RaftNode | None:
         """Pick a ready bootstrap server, or else one of `voters`. Return None while a request is pending.
 
         Kafka uses only the bootstrap servers, but then a removed voter that lists only itself never finds the quorum.

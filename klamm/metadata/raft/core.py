@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import records
 from klamm.metadata.raft.election_state import NO_NODE
-from klamm.metadata.raft.events import Append, Became, Propose, Resign, Started, Synced, Tick, UpdateVoter
+from klamm.metadata.raft.events import Append, Propose, Resign, RoleChanged, Started, Synced, Tick, UpdateVoter
 from klamm.metadata.raft.leader import Leader
 from klamm.metadata.raft.replica import RaftReplica
 from klamm.metadata.raft.roles import Role
@@ -68,7 +68,7 @@ class Raft(RaftReplica):
             return
         # The only vote is this replica's own: one write makes it candidate and leader of the new epoch.
         epoch = self.epoch + 1
-        self.effects.append(Became(Role.CANDIDATE, epoch, NO_NODE))
+        self.effects.append(RoleChanged(Role.CANDIDATE, epoch, NO_NODE))
         self.become_leader(epoch, (self.node_id,), now_ms)
 
     def _synced(self, event: Synced) -> None:

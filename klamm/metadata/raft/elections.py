@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto import errors
 from klamm.metadata.raft import transitions
 from klamm.metadata.raft.election_state import NO_NODE
-from klamm.metadata.raft.events import Became
+from klamm.metadata.raft.events import RoleChanged
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.messages import (
     BeginQuorumEpochRequest,
@@ -52,7 +52,7 @@ def start(raft: RaftReplica, now_ms: float) -> None:
         state = Unattached(epoch, election.leader_id, voted, deadline_ms)
     raft.persist(state.election)
     raft.state = state
-    raft.effects.append(Became(state.role, state.epoch, state.leader_id))
+    raft.effects.append(RoleChanged(state.role, state.epoch, state.leader_id))
 
 
 # -- Vote --

@@ -114,7 +114,7 @@ class Commit(NamedTuple):
     offset: int
 
 
-class Became(NamedTuple):
+class RoleChanged(NamedTuple):
     """The role or the leader has changed."""
 
     role: Role

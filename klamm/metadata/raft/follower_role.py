@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.metadata.raft import transitions
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.events import RaftError
 from klamm.metadata.raft.messages import (
     UNKNOWN_OFFSET,
@@ -69,7 +69,7 @@ def find_leader(raft: RaftReplica, now_ms: float) -> float:
         return math.inf
     name = raft.settings.listener_name
     voters = [
-        Node(voter.node_id, endpoint.host, endpoint.port)
+        RaftNode(voter.node_id, endpoint.host, endpoint.port)
         for voter in raft.voters.voters
         if voter.node_id != raft.node_id and (endpoint := endpoint_of(voter.endpoints, name)) is not None
     ]

@@ -23,7 +23,7 @@ CAUGHT_UP_WITHIN_MS = 3_600_000
 """A replica can become a voter if its last fetch is not older than this and it has reached the log's end once."""
 
 
-class Progress:
+class ReplicaProgress:
     """What the leader knows about one replica. Times are monotonic; minus infinity before the first fetch."""
 
     __slots__ = ("end_offset", "key", "last_caught_up_ms", "last_fetch_leader_end", "last_fetch_ms")
@@ -84,8 +84,8 @@ class Leader(RoleState):
         self.node_id = own.node_id
         self.epoch_start_offset = epoch_start_offset
         self.high_watermark = UNKNOWN
-        self.voters = {voter.node_id: Progress(voter.key) for voter in voters.voters}
-        self.observers: dict[ReplicaKey, Progress] = {}
+        self.voters = {voter.node_id: ReplicaProgress(voter.key) for voter in voters.voters}
+        self.observers: dict[ReplicaKey, ReplicaProgress] = {}
         self.fetched: set[int] = set()
         self.parked: list[ParkedFetch] = []
         self.change: VoterChange | None = None
@@ -97,14 +97,14 @@ class Leader(RoleState):
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
         return False
 
-    def progress(self, key: ReplicaKey) -> Progress:
+    def progress(self, key: ReplicaKey) -> ReplicaProgress:
         """Return the progress of a voter or observer. An unknown replica is added as an observer."""
         voter = self.voters.get(key.node_id)
         if voter is not None and voter.matches(key):
             return voter
         observer = self.observers.get(key)
         if observer is None:
-            observer = self.observers[key] = Progress(key)
+            observer = self.observers[key] = ReplicaProgress(key)
         return observer
 
     def is_voter(self, key: ReplicaKey) -> bool:
@@ -150,7 +150,7 @@ class Leader(RoleState):
         for voter in voters.voters:
             known = before.get(voter.node_id)
             if known is None or not known.matches(voter.key):
-                known = self.observers.pop(voter.key, None) or Progress(voter.key)
+                known = self.observers.pop(voter.key, None) or ReplicaProgress(voter.key)
             else:
                 del before[voter.node_id]
             known.key = voter.key

@@ -13,7 +13,7 @@ from klamm.kproto.formats.control_records import KRaftVersionRecord, LeaderChang
 from klamm.kproto.formats.control_records import Voter as VoterId
 from klamm.kproto.schema import Message
 from klamm.metadata.raft.election_state import NO_NODE, ElectionState
-from klamm.metadata.raft.events import DEFAULTS, AppendControl, Became, Commit, NotLeader, Persist, RaftSettings
+from klamm.metadata.raft.events import DEFAULTS, AppendControl, Commit, NotLeader, Persist, RaftSettings, RoleChanged
 from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, QuorumHistory
 from klamm.metadata.raft.leader import CHECK_QUORUM_FACTOR, Leader
 from klamm.metadata.raft.log_index import LogIndex
@@ -23,7 +23,7 @@ from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint, VoterSe
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from klamm.metadata.raft.connections import Connections
+    from klamm.metadata.raft.connections import RequestManager
     from klamm.metadata.raft.messages import LeaderHint
     from klamm.metadata.raft.replica_events import Effect
     from klamm.runtime.entropy import Entropy
@@ -74,7 +74,7 @@ class RaftReplica:
         self.effects: list[Effect] = []
         self._endpoints = endpoints
         self._bootstrap_servers = bootstrap_servers
-        self._connections: Connections | None = None
+        self._connections: RequestManager | None = None
 
     @property
     def role(self) -> Role:
@@ -152,21 +152,21 @@ class RaftReplica:
         return self._endpoints or self.history.voters.endpoints(self.node_id)
 
     @property
-    def connections(self) -> Connections:
+    def connections(self) -> RequestManager:
         if self._connections is None:
-            from klamm.metadata.raft.connections import Connections, Node
+            from klamm.metadata.raft.connections import RaftNode, RequestManager
 
             # As in Kafka, the ids of bootstrap servers count down from -2: only their addresses are known.
-            bootstrap = [Node(-2 - i, host, port) for i, (host, port) in enumerate(self._bootstrap_servers)]
+            bootstrap = [RaftNode(-2 - i, host, port) for i, (host, port) in enumerate(self._bootstrap_servers)]
             if not bootstrap:
                 name = self.settings.listener_name
                 bootstrap = [
-                    Node(voter.node_id, endpoint.host, endpoint.port)
+                    RaftNode(voter.node_id, endpoint.host, endpoint.port)
                     for voter in self.history.static_voters.voters
                     if (endpoint := endpoint_of(voter.endpoints, name)) is not None
                 ]
             settings = self.settings
-            self._connections = Connections(bootstrap, settings.request_timeout_ms, settings.retry_backoff_ms)
+            self._connections = RequestManager(bootstrap, settings.request_timeout_ms, settings.retry_backoff_ms)
         return self._connections
 
     def leader(self) -> Leader:
@@ -226,7 +226,7 @@ class RaftReplica:
         self.append_control(leader, self._start_of_epoch(granting))
         if self._connections is not None:
             self._connections.reset_all()
-        self.effects.append(Became(Role.LEADER, epoch, self.node_id))
+        self.effects.append(RoleChanged(Role.LEADER, epoch, self.node_id))
         self.leader_log_synced(leader)
 
     def _start_of_epoch(self, granting: tuple[int, ...]) -> tuple[tuple[int, Message], ...]:

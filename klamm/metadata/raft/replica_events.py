@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.events import (
     Append,
     AppendControl,
-    Became,
     Commit,
     Persist,
     Propose,
     Resign,
+    RoleChanged,
     Started,
     Synced,
     Tick,
@@ -121,7 +121,7 @@ class Truncate(NamedTuple):
 class SendRequest(NamedTuple):
     """Send a request. The result is a ResponseReceived or RequestFailed with the same `request_id`."""
 
-    node: Node
+    node: RaftNode
     request_id: int
     message: RaftRequest
 
@@ -152,7 +152,7 @@ Effect: TypeAlias = (
     | AppendFetched
     | Truncate
     | Commit
-    | Became
+    | RoleChanged
     | SendRequest
     | SendResponse
     | WriteSnapshot

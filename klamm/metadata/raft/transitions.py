@@ -9,9 +9,9 @@ import math
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.election_state import NO_NODE
-from klamm.metadata.raft.events import Became, RaftError
+from klamm.metadata.raft.events import RaftError, RoleChanged
 from klamm.metadata.raft.leader import Leader
 from klamm.metadata.raft.messages import AddRaftVoterResponse, FetchResponse, RemoveRaftVoterResponse
 from klamm.metadata.raft.replica_events import SendRequest, SendResponse
@@ -33,7 +33,7 @@ def enter(raft: RaftReplica, state: RoleState, *, is_persisted: bool = True) -> 
     if isinstance(before, Leader):
         _fail_pending(raft, before)
     if (before.role, before.epoch, before.leader_id) != (state.role, state.epoch, state.leader_id):
-        raft.effects.append(Became(state.role, state.epoch, state.leader_id))
+        raft.effects.append(RoleChanged(state.role, state.epoch, state.leader_id))
 
 
 def _fail_pending(raft: RaftReplica, leader: Leader) -> None:
@@ -183,10 +183,10 @@ def send(
     endpoint = endpoint_of(endpoints, raft.settings.listener_name)
     if endpoint is None:
         return math.inf
-    return send_to(raft, Node(node_id, endpoint.host, endpoint.port), message, now_ms)
+    return send_to(raft, RaftNode(node_id, endpoint.host, endpoint.port), message, now_ms)
 
 
-def send_to(raft: RaftReplica, node: Node, message: RaftRequest, now_ms: float) -> float:
+def send_to(raft: RaftReplica, node: RaftNode, message: RaftRequest, now_ms: float) -> float:
     """Send a request to a known address if its connection is ready. Returns when to try again."""
     connections = raft.connections
     until_ms = connections.backoff_until_ms(node.node_id, now_ms)

@@ -14,7 +14,7 @@ from klamm.kproto.formats.control_records import KRaftVersionRecord
 from klamm.kproto.schema import Message
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.metadata.raft import transitions
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.events import NotLeader
 from klamm.metadata.raft.leader import UNKNOWN, Leader
 from klamm.metadata.raft.messages import (
@@ -105,7 +105,7 @@ def handle_add(
     if voter.node_id in raft.voters.ids:
         message = f"The voter id for {voter} is already part of the set of voters {raft.voters.keys_text}."
         return AddRaftVoterResponse(errors.DUPLICATE_VOTER, message)
-    node = Node(voter.node_id, endpoint.host, endpoint.port)
+    node = RaftNode(voter.node_id, endpoint.host, endpoint.port)
     if not raft.connections.is_ready(node.node_id, now_ms):
         return AddRaftVoterResponse(errors.REQUEST_TIMED_OUT, f"New voter {voter} is not ready to receive requests")
     deadline_ms = transitions.send_to(raft, node, ApiVersionsRequest(), now_ms)

@@ -22,9 +22,9 @@ from klamm.kproto.records import (
     build_batch,
     control_key,
 )
-from klamm.log.cleaner.cleaning import CleanedGroup, Pass
+from klamm.log.cleaner.cleaning import CleanedGroup, CleaningPass
 from klamm.log.cleaner.offset_map import OffsetMap
-from klamm.log.cleaner.plan import CleaningPlan, LastRecord, PlannedSegment, grouped
+from klamm.log.cleaner.plan import CleaningPlan, LastRecord, PlannedSegment, group_segments
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.segment.txn_index import AbortedTxn
 
@@ -58,7 +58,7 @@ class Result(NamedTuple):
     batches: list[Batch]
     groups: list[CleanedGroup]
     end_offset: int
-    run: Pass
+    run: CleaningPass
 
     @property
     def rows(self) -> list[Row]:
@@ -112,7 +112,7 @@ class Cleaner:
             "delete_retention_ms": RETENTION,
             "now_ms": now,
         }
-        run = Pass(
+        run = CleaningPass(
             self.disk,
             CleaningPlan(DIR, list(self.segments), **(defaults | fields)),
             OffsetMap(buffer_bytes, 0.9),
@@ -437,7 +437,7 @@ def test_old_messages(magic: int) -> None:
 def test_groups_by_size(sizes: list[int], limits: tuple[int, int], groups: list[int]) -> None:
     segments = [PlannedSegment(100 * n, size) for n, size in enumerate(sizes)]
     plan = CleaningPlan(DIR, segments, 0, 1000, [], {}, limits[0], limits[1], 4096, 0, NOW)
-    found = grouped(segments, [(8, 12)] * len(segments), plan)
+    found = group_segments(segments, [(8, 12)] * len(segments), plan)
     assert [len(group) for group in found] == groups
     assert [segment for group in found for segment in group] == segments
 
@@ -446,7 +446,7 @@ def test_groups_by_size(sizes: list[int], limits: tuple[int, int], groups: list[
 def test_groups_by_offset_range(last_offset: int, groups: int) -> None:
     segments = [PlannedSegment(0, 10), PlannedSegment(50, 10)]
     plan = CleaningPlan(DIR, segments, 0, last_offset + 1, [], {}, 1000, 1000, 4096, 0, NOW)
-    assert len(grouped(segments, [(8, 12)] * 2, plan)) == groups
+    assert len(group_segments(segments, [(8, 12)] * 2, plan)) == groups
 
 
 def test_segments_become_one_with_indexes_and_the_age_of_the_last() -> None:

@@ -18,7 +18,7 @@ from klamm.kproto.formats.metadata_records import (
 )
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer
-from klamm.metadata.controller.commands import RECORDS_PER_STEP, Commands
+from klamm.metadata.controller.commands import RECORDS_PER_STEP, CommandQueue
 from klamm.runtime.steps import Scheduler, Work
 from tests.clock import FakeClock
 
@@ -48,7 +48,7 @@ class Bench:
         self.log, self.clock = Log(), FakeClock()
         self.applied: list[Message] = []
         self.driver: Driver[Message] = Driver(self, self.log, self.clock)
-        self.commands = Commands(self.driver, Scheduler(self.clock))
+        self.commands = CommandQueue(self.driver, Scheduler(self.clock))
 
     def apply(self, record: Message) -> None:
         self.applied.append(record)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from klamm.metadata.controller.partition_change import Election, ElectionRules, Target, change_partition
+from klamm.metadata.controller.partition_change import Election, ElectionRules, PartitionTarget, change_partition
 from klamm.metadata.image.partition import RECOVERED, RECOVERING, PartitionRegistration
 
 DIRECTORIES = (bytes(16),) * 3
@@ -32,7 +32,7 @@ def changed(
     """The fields that the record sets."""
     election = Election.UNCLEAN if unclean else Election.ONLINE
     rules = ElectionRules(lambda broker: broker in alive, elr, minimum, election)
-    target = Target(isr=list(isr), unclean_shutdown=unclean_shutdown)
+    target = PartitionTarget(isr=list(isr), unclean_shutdown=unclean_shutdown)
     record = change_partition(before, b"t" * 16, 0, rules, target)
     if record is None:
         return None

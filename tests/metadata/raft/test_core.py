@@ -12,12 +12,12 @@ from klamm.metadata.raft.election_state import ElectionState
 from klamm.metadata.raft.events import (
     Append,
     AppendControl,
-    Became,
     Commit,
     NotLeader,
     Persist,
     Propose,
     Resign,
+    RoleChanged,
     Started,
     Synced,
     UpdateVoter,
@@ -53,13 +53,13 @@ def kinds(effect: Any) -> list[int]:
 def test_first_election_persists_before_it_appends() -> None:
     core = raft()
     effects = core.step(0, Started())
-    assert effects[:2] == [Became(Role.CANDIDATE, 1, -1), Persist(ElectionState(1, 1))]
+    assert effects[:2] == [RoleChanged(Role.CANDIDATE, 1, -1), Persist(ElectionState(1, 1))]
     assert kinds(effects[2]) == [
         records.CONTROL_LEADER_CHANGE,
         records.CONTROL_KRAFT_VERSION,
         records.CONTROL_KRAFT_VOTERS,
     ]
-    assert effects[3:] == [Became(Role.LEADER, 1, 1)]
+    assert effects[3:] == [RoleChanged(Role.LEADER, 1, 1)]
     assert (core.role, core.epoch, core.end_offset, core.high_watermark) == (Role.LEADER, 1, 3, 0)
 
 
@@ -81,13 +81,13 @@ def test_voters_are_written_once_and_only_when_dynamic(changes: dict[str, Any]) 
 )
 def test_only_a_single_voter_elects_itself(voters: VoterSet) -> None:
     core = raft(voters)
-    assert core.step(0, Started()) == [Became(Role.UNATTACHED, 0, -1)]
+    assert core.step(0, Started()) == [RoleChanged(Role.UNATTACHED, 0, -1)]
     with pytest.raises(NotLeader):
         core.step(0, Propose(b"batch", 1))
 
 
 def test_static_voter_matches_any_directory() -> None:
-    assert raft(VoterSet((Voter(1, bytes(16), ()),)), kraft_version=0).step(0, Started())[-1] == Became(
+    assert raft(VoterSet((Voter(1, bytes(16), ()),)), kraft_version=0).step(0, Started())[-1] == RoleChanged(
         Role.LEADER, 1, 1
     )
 
@@ -110,7 +110,7 @@ def test_propose_counts_the_offsets() -> None:
 def test_resigned_leader_appends_and_commits_nothing() -> None:
     core = raft()
     core.step(0, Started())
-    assert core.step(0, Resign()) == [Became(Role.RESIGNED, 1, 1)]
+    assert core.step(0, Resign()) == [RoleChanged(Role.RESIGNED, 1, 1)]
     assert core.step(0, Synced(3)) == []
     with pytest.raises(NotLeader):
         core.step(0, Propose(b"batch", 1))

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.metadata.raft.election_state import ElectionState
-from klamm.metadata.raft.events import AppendControl, Became, Persist, Resign
+from klamm.metadata.raft.events import AppendControl, Persist, Resign, RoleChanged
 from klamm.metadata.raft.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -58,7 +58,7 @@ def test_the_first_role_follows_from_quorum_state(election: ElectionState, role:
 def test_a_replica_without_a_leader_fetches_from_a_bootstrap_server() -> None:
     quorum = Quorum()
     [became, send] = quorum.effects
-    assert became == Became(Role.UNATTACHED, 3, -1)
+    assert became == RoleChanged(Role.UNATTACHED, 3, -1)
     assert isinstance(send, SendRequest) and send.node[1:] == ("n3", 9093) and send.node.node_id == -3
     assert send.message == FetchRequest(key(1), 3, 15, 3, -1, 500, 1 << 20)
 
@@ -69,16 +69,16 @@ def test_a_replica_without_a_leader_fetches_from_a_bootstrap_server() -> None:
 def test_a_whole_election() -> None:
     quorum = Quorum()
     effects = quorum.wait(1600)
-    assert effects[0] == Became(Role.PROSPECTIVE, 3, -1)
+    assert effects[0] == RoleChanged(Role.PROSPECTIVE, 3, -1)
     assert [s.message for s in quorum.sent()] == [VoteRequest(key(i), 3, key(1), 3, 15, True) for i in (2, 3)]
     effects = quorum.respond(VoteResponse(LeaderHint(-1, 3), True), 2)
     # The own vote is persisted before other votes are requested.
     assert effects[0] == Persist(ElectionState(4, -1, 1, key(1).directory_id))
-    assert effects[1] == Became(Role.CANDIDATE, 4, -1)
+    assert effects[1] == RoleChanged(Role.CANDIDATE, 4, -1)
     assert [s.message for s in quorum.sent()] == [VoteRequest(key(i), 4, key(1), 3, 15, False) for i in (2, 3)]
     effects = quorum.respond(VoteResponse(LeaderHint(-1, 4), True), 3)
     assert effects[0] == Persist(ElectionState(4, 1))
-    assert isinstance(effects[1], AppendControl) and effects[2] == Became(Role.LEADER, 4, 1)
+    assert isinstance(effects[1], AppendControl) and effects[2] == RoleChanged(Role.LEADER, 4, 1)
     [(kind, change)] = effects[1].records
     assert kind == records.CONTROL_LEADER_CHANGE
     assert [v.voter_id for v in change.granting_voters] == [1, 3]  # type: ignore[attr-defined]
@@ -98,27 +98,27 @@ def test_rejected_pre_votes_write_nothing() -> None:
 
 def test_after_a_lost_pre_vote_the_leader_is_followed_again() -> None:
     quorum = Quorum().follower()
-    assert quorum.wait(2000)[0] == Became(Role.PROSPECTIVE, 4, 2)
-    assert Became(Role.FOLLOWER, 4, 2) in quorum.wait(1600)
+    assert quorum.wait(2000)[0] == RoleChanged(Role.PROSPECTIVE, 4, 2)
+    assert RoleChanged(Role.FOLLOWER, 4, 2) in quorum.wait(1600)
 
 
 def test_a_candidate_without_responses_starts_with_a_pre_vote_again() -> None:
     quorum = Quorum().candidate()
-    assert quorum.wait(1600)[0] == Became(Role.PROSPECTIVE, 4, -1)
+    assert quorum.wait(1600)[0] == RoleChanged(Role.PROSPECTIVE, 4, -1)
 
 
 def test_without_support_for_pre_votes_the_election_starts_at_once() -> None:
     quorum = Quorum().prospective()
     [first, _] = quorum.sent()
     effects = quorum.step(RequestFailed(first.request_id, errors.UNSUPPORTED_VERSION))
-    assert Became(Role.CANDIDATE, 4, -1) in effects
+    assert RoleChanged(Role.CANDIDATE, 4, -1) in effects
 
 
 def test_a_response_with_a_later_epoch_ends_the_candidacy() -> None:
     quorum = Quorum().candidate()
     hint = LeaderHint(3, 6, endpoint(3))
     effects = quorum.respond(VoteResponse(hint, False, errors.FENCED_LEADER_EPOCH), 2)
-    assert effects[:2] == [Persist(ElectionState(6, 3)), Became(Role.FOLLOWER, 6, 3)]
+    assert effects[:2] == [Persist(ElectionState(6, 3)), RoleChanged(Role.FOLLOWER, 6, 3)]
 
 
 @pytest.mark.parametrize("kraft_version", [0, 1])
@@ -129,7 +129,7 @@ def test_a_leader_that_lost_its_disk_follows_again(kraft_version: int) -> None:
     effects = quorum.step(
         ResponseReceived(fetch.request_id, FetchResponse(LeaderHint(1, 5, endpoint(1)), errors.NOT_LEADER_OR_FOLLOWER))
     )
-    assert Became(Role.UNATTACHED, 5, 1) in effects
+    assert RoleChanged(Role.UNATTACHED, 5, 1) in effects
     assert replied(quorum.request(vote(5))) == VoteResponse(LeaderHint(1, 5), False)
     assert replied(quorum.request(vote(6))) == VoteResponse(LeaderHint(-1, 6), True)
     quorum.request(BeginQuorumEpochRequest(key(1), 2, 6, (endpoint(2),)))
@@ -254,7 +254,7 @@ def test_the_voter_with_the_longest_log_starts_the_next_election(preferred: tupl
     quorum.request(EndQuorumEpochRequest(2, 4, tuple(key(i) for i in preferred)))
     if backoff_ms:
         assert quorum.raft.role is Role.FOLLOWER
-        assert Became(Role.PROSPECTIVE, 4, 2) not in quorum.wait(backoff_ms - 1)
+        assert RoleChanged(Role.PROSPECTIVE, 4, 2) not in quorum.wait(backoff_ms - 1)
         quorum.wait(1)
     assert quorum.raft.role is Role.PROSPECTIVE
 
@@ -267,7 +267,7 @@ def test_end_quorum_epoch_of_an_old_epoch() -> None:
 def test_a_resignation_is_repeated_until_it_is_acknowledged() -> None:
     quorum = Quorum().committed_leader()
     effects = quorum.step(Resign())
-    assert effects[0] == Became(Role.RESIGNED, 4, 1)
+    assert effects[0] == RoleChanged(Role.RESIGNED, 4, 1)
     assert [s.message for s in quorum.sent()] == [EndQuorumEpochRequest(1, 4, (key(2), key(3)))] * 2
     sent = quorum.sent()
     quorum.effects = [sent[0]]
@@ -276,7 +276,7 @@ def test_a_resignation_is_repeated_until_it_is_acknowledged() -> None:
     quorum.wait(30)
     assert [s.node.node_id for s in quorum.sent()] == [3]
     # After an election timeout, in a later epoch: in this one the others take it for the leader.
-    assert Became(Role.UNATTACHED, 5, -1) in quorum.wait(1600)
+    assert RoleChanged(Role.UNATTACHED, 5, -1) in quorum.wait(1600)
 
 
 def test_a_leader_without_fetches_resigns() -> None:
@@ -285,12 +285,12 @@ def test_a_leader_without_fetches_resigns() -> None:
     quorum.fetch(2)
     quorum.wait(2900)
     assert quorum.raft.role is Role.LEADER
-    assert Became(Role.RESIGNED, 4, 1) in quorum.wait(100)
+    assert RoleChanged(Role.RESIGNED, 4, 1) in quorum.wait(100)
 
 
 def test_a_shutdown_waits_for_another_leader() -> None:
     quorum = Quorum().committed_leader()
-    assert Became(Role.RESIGNED, 4, 1) in quorum.step(Shutdown())
+    assert RoleChanged(Role.RESIGNED, 4, 1) in quorum.step(Shutdown())
     assert not quorum.raft.is_shutdown_complete
     quorum.request(BeginQuorumEpochRequest(key(1), 2, 5, (endpoint(2),)))
     assert quorum.raft.is_shutdown_complete

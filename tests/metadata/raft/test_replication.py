@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.metadata.raft.connections import Node
+from klamm.metadata.raft.connections import RaftNode
 from klamm.metadata.raft.election_state import ElectionState
-from klamm.metadata.raft.events import Append, Became, Commit, Propose, RaftError, Resign, Synced
+from klamm.metadata.raft.events import Append, Commit, Propose, RaftError, Resign, RoleChanged, Synced
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.messages import (
     FetchedBatch,
@@ -252,7 +252,7 @@ def test_without_other_bootstrap_servers_the_voters_are_used() -> None:
     """This is the case for the former leader of a single node that was removed from the voters."""
     quorum = Quorum((2, 3), servers=[])
     [send] = quorum.sent()
-    assert send.node == Node(2, "n2", 9093)
+    assert send.node == RaftNode(2, "n2", 9093)
 
 
 # -- snapshots --
@@ -327,4 +327,4 @@ def test_the_leaders_snapshot_is_served() -> None:
 
 def test_changes_of_role_are_reported_in_order() -> None:
     effects = Quorum().follower().wait(2000)
-    assert effects[0] == Became(Role.PROSPECTIVE, 4, 2)
+    assert effects[0] == RoleChanged(Role.PROSPECTIVE, 4, 2)

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.metadata.raft.election_state import ElectionState
-from klamm.metadata.raft.events import Became, Persist, RaftError, RaftSettings
+from klamm.metadata.raft.events import Persist, RaftError, RaftSettings, RoleChanged
 from klamm.metadata.raft.messages import (
     AddRaftVoterResponse,
     BeginQuorumEpochRequest,
@@ -105,7 +105,7 @@ def test_a_response_to_begin_with_a_later_epoch_ends_the_leadership() -> None:
             first.request_id, EndQuorumEpochResponse(LeaderHint(3, 7, endpoint(3)), errors.FENCED_LEADER_EPOCH)
         )
     )
-    assert Became(Role.FOLLOWER, 7, 3) in effects
+    assert RoleChanged(Role.FOLLOWER, 7, 3) in effects
 
 
 def waiting_for_its_update(quorum: Quorum) -> Any:

@@ -9,7 +9,7 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.features import VersionRange
-from klamm.metadata.raft.events import AppendControl, Became, Commit, RaftSettings, Resign, Synced
+from klamm.metadata.raft.events import AppendControl, Commit, RaftSettings, Resign, RoleChanged, Synced
 from klamm.metadata.raft.messages import (
     AddRaftVoterRequest,
     AddRaftVoterResponse,
@@ -193,7 +193,7 @@ def test_a_leader_that_removes_itself_resigns_when_that_is_committed() -> None:
     assert quorum.raft.role is Role.LEADER, "it leads on, and does not count itself"
     quorum.fetch(2)
     assert quorum.raft.role is Role.LEADER
-    assert Became(Role.RESIGNED, 4, 1) in quorum.fetch(3)
+    assert RoleChanged(Role.RESIGNED, 4, 1) in quorum.fetch(3)
 
 
 def test_the_last_voter_cannot_be_removed() -> None:

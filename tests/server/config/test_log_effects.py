@@ -9,7 +9,7 @@ import pytest
 
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest
 from klamm.log.dirs import log_dirs
-from klamm.log.dirs.loading import Loading
+from klamm.log.dirs.loading import LogLoader
 from klamm.log.disk import checkpoint
 from klamm.server.config.broker_config import BrokerConfig
 from tests.server.config.quiet_world import World, run
@@ -231,7 +231,7 @@ def test_threads_of_a_recovery(monkeypatch: pytest.MonkeyPatch) -> None:
     """The setting applies; `tests/log/test_log_dirs_loading.py` tests its effect."""
     threads: list[int] = []
 
-    class Recorded(Loading):
+    class Recorded(LogLoader):
         def __init__(self, *rest: Any, threads_per_directory: int, **more: Any) -> None:
             threads.append(threads_per_directory)
             super().__init__(*rest, threads_per_directory=threads_per_directory, **more)
@@ -239,6 +239,6 @@ def test_threads_of_a_recovery(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(world: World) -> None:
         pass
 
-    monkeypatch.setattr(log_dirs, "Loading", Recorded)
+    monkeypatch.setattr(log_dirs, "LogLoader", Recorded)
     run(story, {"num.recovery.threads.per.data.dir": "5"})
     assert threads == [5]

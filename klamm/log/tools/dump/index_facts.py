@@ -39,7 +39,7 @@ def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
         yield {"fact": "empty", "file": file.path}
         return
     if options.index_sanity_check:
-        reason = insane(data, entry, file)
+        reason = sanity_error(data, entry, file)
         fact: Fact = {"fact": "sanity", "file": file.path, "is_sane": reason is None}
         yield fact if reason is None else {**fact, "message": reason}
         return
@@ -72,7 +72,7 @@ def _entries(disk: Disk, file: DataFile, data: bytes, options: DumpOptions) -> F
             log.close()
 
 
-def insane(data: bytes, entry: struct.Struct, file: DataFile) -> str | None:
+def sanity_error(data: bytes, entry: struct.Struct, file: DataFile) -> str | None:
     """Return why the index fails Kafka's sanity check at startup, or None if it passes."""
     count = len(data) // entry.size
     if count:

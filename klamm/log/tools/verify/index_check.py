@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.tools.dump.data_files import data_file
-from klamm.log.tools.dump.index_facts import OFFSET_ENTRY, TIME_ENTRY, index_rows, insane, zeros_within
+from klamm.log.tools.dump.index_facts import OFFSET_ENTRY, TIME_ENTRY, index_rows, sanity_error, zeros_within
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class IndexCheck:
         if file is not None and any(data) and len(data) % self.entry.size == 0:
             # The zeros at the end, which a killed broker leaves, are not an error.
             data = data[: -(-len(data.rstrip(b"\0")) // self.entry.size) * self.entry.size]
-        if file is not None and (reason := insane(data, self.entry, file)) is not None:
+        if file is not None and (reason := sanity_error(data, self.entry, file)) is not None:
             self.wrong("insane_index", reason, recovery=_REBUILT, severity=WARNING)
         elif (position := zeros_within(data, self.entry, self.offset_at)) is not None:
             self.wrong("index_mismatch", f"there are entries after the zeros at byte {position}")

@@ -16,7 +16,7 @@ from klamm.log.tools.dump.batch_walk import BatchAt
 from klamm.log.tools.dump.data_files import data_file
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Report, WrongEpoch
 from klamm.log.tools.verify.producer_check import ProducerCheck
-from klamm.log.tools.verify.segment_check import OFFSET_MAX, Segment, check_segment
+from klamm.log.tools.verify.segment_check import OFFSET_MAX, SegmentInfo, check_segment
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -113,10 +113,10 @@ class PartitionCheck:
         self._check_partition_metadata()
         return checked
 
-    def _segment(self, base_offset: int, following: int) -> Segment:
+    def _segment(self, base_offset: int, following: int) -> SegmentInfo:
         settings = self._settings
         is_reread = not settings.is_clean and following > settings.recovery_point
-        return Segment(
+        return SegmentInfo(
             self._directory,
             base_offset,
             following,

@@ -26,7 +26,7 @@ _SPAN_MAX: Final = (1 << 31) - 1
 _PIECE_BYTES: Final = 1 << 20
 
 
-class Segment(NamedTuple):
+class SegmentInfo(NamedTuple):
     """What is known about a segment before it is read."""
 
     directory: str
@@ -70,7 +70,7 @@ class SegmentChecked(NamedTuple):
 
 def check_segment(
     disk: Disk,
-    segment: Segment,
+    segment: SegmentInfo,
     expected: int,
     report: Report,
     on_batch: Callable[[BatchAt], None],
@@ -119,7 +119,7 @@ def check_segment(
     return SegmentChecked(expected, damages, any(index.is_wrong for index in indexes))
 
 
-def _reason(step: BatchAt | Unreadable, segment: Segment, expected: int) -> tuple[str, str] | None:
+def _reason(step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> tuple[str, str] | None:
     """Return (code, message) for what is wrong with a batch, or None if it is valid and in order."""
     if isinstance(step, Unreadable):
         return ("torn_batch" if step.is_torn else "unreadable", step.error)
@@ -138,7 +138,7 @@ def _reason(step: BatchAt | Unreadable, segment: Segment, expected: int) -> tupl
     return None
 
 
-def _odd_offset(file: File, step: BatchAt | Unreadable, segment: Segment, expected: int) -> tuple[str, str] | None:
+def _odd_offset(file: File, step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> tuple[str, str] | None:
     """Detect a corrupt base offset: the batch skips ahead, but the next batch continues from before the gap.
 
     No checksum covers that field. Trusting it would make all later batches look out of order.
@@ -173,7 +173,7 @@ def unreadable_records(batch: Batch) -> str | None:
     return None
 
 
-def _damage(file: File, segment: Segment, step: BatchAt | Unreadable, expected: int, reason: str) -> Damage:
+def _damage(file: File, segment: SegmentInfo, step: BatchAt | Unreadable, expected: int, reason: str) -> Damage:
     """Measure the damaged range that starts at `step`. It ends where the next valid batch begins."""
     size = file.size()
     if isinstance(step, BatchAt) and _is_followed_well(file, step, expected, segment):
@@ -184,7 +184,7 @@ def _damage(file: File, segment: Segment, step: BatchAt | Unreadable, expected: 
     return Damage(segment.path(), step.position, size if end is None else end, expected, is_tail, reason)
 
 
-def _is_followed_well(file: File, step: BatchAt, expected: int, segment: Segment) -> bool:
+def _is_followed_well(file: File, step: BatchAt, expected: int, segment: SegmentInfo) -> bool:
     following = next(iter(walk(file, step.end)), None)
     if following is None:
         return True
@@ -195,7 +195,7 @@ def _is_followed_well(file: File, step: BatchAt, expected: int, segment: Segment
     )
 
 
-def _finding(segment: Segment, damage: Damage, code: str, size: int) -> Finding:
+def _finding(segment: SegmentInfo, damage: Damage, code: str, size: int) -> Finding:
     severity, message = ERROR, damage.reason
     if not damage.is_tail:
         message += f"; valid batches follow from {damage.end} on"
