@@ -155,7 +155,10 @@ class Candidates:
         for key, log in self.uncleanable.items():
             path = log.log_dir.path
             counts[path] = counts.get(path, 0) + 1
-            dirt = dirtiness(log, self._offsets.get(key), now_ms)
+            try:
+                dirt = dirtiness(log, self._offsets.get(key), now_ms)
+            except Exception:  # this may be the error for which the log was given up
+                dirt = None
             sizes[path] = sizes.get(path, 0) + (dirt.cleanable_bytes if dirt is not None else 0)
         self._metrics.uncleanable_partitions_count = counts
         self._metrics.uncleanable_bytes = sizes

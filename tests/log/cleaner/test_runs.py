@@ -497,6 +497,19 @@ def test_other_logs_are_cleaned_if_one_cannot_be(cleaning: Cleaning) -> None:
     assert metrics.uncleanable_partitions_count == {}
 
 
+def test_other_logs_are_cleaned_if_one_cannot_be_measured(cleaning: Cleaning) -> None:
+    bad, good = cleaning.log("bad"), cleaning.log("good")
+    cleaning.write(bad, "abababababababababab")
+    cleaning.write(good, "abcabcabcabcxyz")
+    bad.configure(LogConfig(cleaning.config | {"max.compaction.lag.ms": 60_000}))
+    bad.segments[1].rolling_timestamp = None  # as after a restart
+    bad.segments[1].file.truncate(10)
+    cleaning.lab.clock.advance(5000)
+    assert keys(good) == "abcxyz"
+    metrics = cleaning.cleaner.metrics
+    assert (metrics.dead_thread_count, metrics.uncleanable_partitions_count) == (0, {"/data": 1})
+
+
 def test_an_error_of_the_disk_takes_the_directory_offline(cleaning: Cleaning, monkeypatch: pytest.MonkeyPatch) -> None:
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
