@@ -94,7 +94,9 @@ def _check_identities(directories: Sequence[DirectoryChecked], report: Report) -
                 f"but {known[0][0].path} to node {first.node_id} of cluster {first.cluster_id}"
             )
             report(Finding(ERROR, "other_node", path, message, _NO_START))
-        elif any(properties.directory_id == other.directory_id for d, other in known if d is not directory):
+        elif properties.directory_id is not None and any(
+            properties.directory_id == other.directory_id for d, other in known if d is not directory
+        ):
             report(Finding(ERROR, "same_directory_id", path, "another directory has the same id", _NO_START))
 
 

@@ -228,6 +228,16 @@ def test_two_directories_of_one_node(data: Path, tmp_path: Path) -> None:
     assert "other_node" in {f.code for f in bad(data, other)}
 
 
+def test_directories_without_ids_do_not_share_one(data: Path, tmp_path: Path) -> None:
+    """Files from before KIP-858 have no directory id. Startup gives each a new one."""
+    other = tmp_path / "other"
+    other.mkdir()
+    lines = (data / "meta.properties").read_text().splitlines(keepends=True)
+    for directory in (data, other):
+        (directory / "meta.properties").write_text("".join(line for line in lines if "directory.id" not in line))
+    assert "same_directory_id" not in {f.code for f in bad(data, other)}
+
+
 def test_the_metadata(data: Path) -> None:
     directory = data / "__cluster_metadata-0"
     snapshot = next(directory.glob("*.checkpoint"))
