@@ -9,16 +9,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from klamm.kproto.formats.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer, bound
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler, Work, in_parts
-
-if TYPE_CHECKING:
-    pass
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.records import HEADER_SIZE, LOG_OVERHEAD, NO_TIMESTAMP
-from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX
+from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SPAN
 from klamm.log.tools.dump.batch_walk import SIZE_MIN, Unreadable, records_of, walk
 from klamm.log.tools.dump.data_files import OFFSET_INDEX, DataFile
 from klamm.log.tools.dump.facts import DumpOptions, Fact, Facts, damage
@@ -25,8 +25,6 @@ OFFSET_ENTRY: Final = struct.Struct(">ii")
 TIME_ENTRY: Final = struct.Struct(">qi")
 _TXN_ENTRY: Final = struct.Struct(">bBqqqq")
 """Kafka reads only the first byte of the version."""
-_SPAN: Final = struct.Struct(">qi4xb6xi")
-"""base offset, batch length, magic, last offset delta"""
 
 
 def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
@@ -124,10 +122,10 @@ def _last_offset(log: File, position: int, size: int) -> int | None:
     """Return the last offset of the batch at `position`, or None if the bytes there cannot be a batch."""
     if position < 0:
         return None
-    head = log.pread(_SPAN.size, position)
-    if len(head) < _SPAN.size:
+    head = log.pread(SPAN.size, position)
+    if len(head) < SPAN.size:
         return None
-    base_offset, length, magic, delta = _SPAN.unpack(head)
+    base_offset, length, magic, delta = SPAN.unpack(head)
     if length < (HEADER_SIZE - LOG_OVERHEAD if magic >= records.MAGIC else SIZE_MIN):
         return None
     if length > size - position - LOG_OVERHEAD:
