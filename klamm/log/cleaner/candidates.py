@@ -138,7 +138,7 @@ class Candidates:
 
     def give_up(self, key: TopicPartition, log: PartitionLog, error: Exception) -> None:
         """Mark a log as uncleanable until the next startup. Other logs are still cleaned."""
-        _logger.warning("cannot compact %s-%d, it is skipped until the next start: %s", *key, error)
+        _logger.warning("cannot compact %s-%d, skipping it until the broker restarts: %s", *key, error)
         self.uncleanable[key] = log
         self._count_uncleanable()
 

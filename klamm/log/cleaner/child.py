@@ -96,7 +96,7 @@ class CleanerChild:
         try:
             process = SYSTEM.spawn_python(["-P", "-c", code], {**os.environ, "PYTHONPATH": path})
         except OSError as error:
-            raise ChildEnded(f"cannot start the process of the log cleaner: {error}") from None
+            raise ChildEnded(f"cannot start the log cleaner process: {error}") from None
         self._process = process
         return process
 

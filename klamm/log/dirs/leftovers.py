@@ -92,7 +92,7 @@ def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -
     if parsed.suffix == DELETE_SUFFIX:
         directory.delete_later([path], delay_ms)
     elif parsed.suffix == STRAY_SUFFIX:
-        _logger.warning("%s is a stray from an earlier start, and not used", path)
+        _logger.warning("%s is a stray partition and is ignored; delete it if it is not needed", path)
     else:
         leave_alone(path)
 
