@@ -1,4 +1,4 @@
-"""The aborted transactions in the result of a read, with Kafka's search range, and producers that a start forgets."""
+"""Reads list aborted transactions in Kafka's search range, and startup forgets expired producers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Damaged logs with the results of Kafka (tests/data/damage): klamm recovers the same, or has a known difference."""
+"""klamm recovers the damaged logs in tests/data/damage as Kafka did, apart from known differences."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Without free file descriptors the disk is still healthy: logs keep working, and failed work is retried."""
+"""Running out of file descriptors is not a disk failure: logs keep working, and failed work is retried."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""All disks behave alike. The real one also has short writes and locks between processes."""
+"""All `Disk` implementations behave alike. The real one also handles short writes and locks between processes."""
 
 from __future__ import annotations
 

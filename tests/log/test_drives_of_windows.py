@@ -1,4 +1,4 @@
-"""A drive of Windows, also below Linux, neither renames nor removes what is open or read-only."""
+"""Logs work on Windows drives, which cannot rename or remove open or read-only files, even when mounted in Linux."""
 
 from __future__ import annotations
 

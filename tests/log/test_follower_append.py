@@ -1,4 +1,4 @@
-"""Appends of a follower: with gaps of any size, without later epochs, and undone if they fail."""
+"""Follower appends accept offset gaps of any size, skip batches of later epochs, and are undone if they fail."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Loading the directories at a start: partitions, strays, unfinished moves and deletes, and unknown directories."""
+"""Loading log directories at startup: partitions, strays, unfinished moves and deletions, and unknown directories."""
 
 from __future__ import annotations
 

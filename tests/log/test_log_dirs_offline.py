@@ -1,4 +1,4 @@
-"""Log directories that fail at the start or later, and their state at the next start."""
+"""Log directories that fail at startup or later, and their state after a restart."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A log against a list of its batches: after each append, marker, commit, truncation and deletion, with warm caches."""
+"""Compares a log, with warm caches, to a list model after each append, marker, commit, truncation and deletion."""
 
 import random
 import struct

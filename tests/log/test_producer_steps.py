@@ -1,4 +1,4 @@
-"""A log truncated near its end restores its producers without reading from its last snapshot on."""
+"""A truncation near the log end rewinds the producer state with undo steps, without replaying the log."""
 
 from __future__ import annotations
 

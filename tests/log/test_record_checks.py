@@ -1,4 +1,4 @@
-"""Batches with common client errors are stored or refused like by Kafka (tested with it)."""
+"""Batches with common client errors are stored or refused as in Kafka, against which the cases were checked."""
 
 from __future__ import annotations
 

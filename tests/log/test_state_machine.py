@@ -1,4 +1,4 @@
-"""The driver: responses wait for the high watermark, refused records have consequences, timers are commands."""
+"""The state machine driver: delayed responses, records that the log refuses, and timers that run commands."""
 
 from __future__ import annotations
 

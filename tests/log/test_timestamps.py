@@ -1,4 +1,4 @@
-"""Offsets by timestamp match a search through all records."""
+"""Offset lookups by timestamp match a linear search through all records."""
 
 from __future__ import annotations
 

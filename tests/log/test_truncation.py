@@ -1,4 +1,4 @@
-"""A truncation does not block: memory changes at once, files are cut on the flusher, and appends wait for them."""
+"""Truncation does not block: memory changes at once, the flusher truncates the files, and appends wait for it."""
 
 from __future__ import annotations
 

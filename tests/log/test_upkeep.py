@@ -1,4 +1,4 @@
-"""Rolls, flushes, retention and truncation of a log."""
+"""Segment rolls, flushes, retention and truncation of a log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Imports of klamm/metadata: no circles, not even for types or within functions, and a fast start of a single node."""
+"""klamm/metadata has no import cycles, even for types or in functions, and a single node imports little at startup."""
 
 from __future__ import annotations
 

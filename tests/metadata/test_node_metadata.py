@@ -1,4 +1,4 @@
-"""The metadata of a node: start, commands, restart, kill, damage."""
+"""A node's metadata through startup, commands, restarts, kills and damaged files."""
 
 from __future__ import annotations
 

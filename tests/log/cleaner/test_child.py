@@ -1,4 +1,4 @@
-"""The child process of the cleaner: it has the same result as the thread, and exits when it should."""
+"""The cleaner's child process gives the same result as the thread, and exits on abort or with its parent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Random logs, by seed: after enough passes exactly the latest committed record of each key is left, and never less."""
+"""Compaction of seeded random logs never loses a key's latest committed record, and finally keeps only those."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""After a crash at any point of a swap, the next start finds the log either as before or as after the swap."""
+"""After a crash at any point of a segment swap, startup finds either the old or the new segments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Broker sessions: who has one, when it ends, and when a stopping broker may stop."""
+"""Broker sessions: which brokers have one, when it expires, and when a controlled shutdown may finish."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long commands of the controller: made in steps, one at a time, and atomic."""
+"""Long controller commands run in steps, one at a time, and are atomic."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Replays tests/data/controller_records/stories: klamm's controller must decide like Kafka's.
+"""Replays tests/data/controller_records/stories: klamm's controller must write the same records as Kafka's.
 
-Before each step our controller has the real log up to there, so that one difference stays one.
+Before each step the controller is given Kafka's log up to that point, so that one difference does not cause others.
 """
 
 from __future__ import annotations

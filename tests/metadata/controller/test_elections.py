@@ -1,4 +1,4 @@
-"""Elections by timer: the partitions, the number at once, and the delay before further ones."""
+"""Periodic leader elections: the affected partitions, the limit per batch, and the delay before the next batch."""
 
 from __future__ import annotations
 

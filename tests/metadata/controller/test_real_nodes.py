@@ -1,7 +1,7 @@
-"""The log of a Kafka controller with three brokers must follow from klamm's decisions.
+"""klamm's controller must be able to produce the recorded log of a Kafka controller with three brokers.
 
-What the brokers asked is not known. For each record one request is looked for, among the few that come into question,
-to which our controller would have written just that record and those beside it.
+The brokers' requests were not recorded. For each record, the test searches the few plausible requests for one that
+makes klamm write exactly that record and its neighbours.
 """
 
 from __future__ import annotations

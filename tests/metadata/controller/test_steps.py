@@ -1,4 +1,4 @@
-"""Long requests are decided in steps, whichever part of them is long."""
+"""Large controller requests are processed in steps, whichever part of the request is large."""
 
 from __future__ import annotations
 

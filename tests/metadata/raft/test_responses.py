@@ -1,4 +1,4 @@
-"""Effects that any response can have: a later epoch, a new leader, a pause, an error for a second leader."""
+"""Effects that any Raft response can have: a later epoch, a new leader, a backoff, or an error for a second leader."""
 
 from __future__ import annotations
 
