@@ -1,7 +1,7 @@
-"""What holds for the tests in tests/ and compat/: their tiers, and the conditions that users have.
+"""Shared pytest configuration for tests/ and compat/: test tiers, and a process environment like that of users.
 
-A test with the mark `soak` only runs with `--soak`. File modes apply to root as to any other user, unless
-`--as-root` is given. A run in which every test was skipped fails.
+Tests marked `soak` run only with `--soak`. File permissions apply even to root, unless `--as-root` is given. A run in
+which every test was skipped fails.
 """
 
 import ctypes

@@ -1,12 +1,12 @@
-"""The build hook: compiles the native part of klamm when a C compiler is there, and leaves it out otherwise.
+"""The build hook, which compiles klamm's C extension if a C compiler is available.
 
-KLAMM_PURE_PYTHON=1 builds without it; KLAMM_REQUIRE_NATIVE=1 makes a build fail that cannot have it. The extension
-keeps to Python's stable ABI, so that one wheel a platform serves all versions. An editable installation has it beside
-its source. `make wheels` compiles the extension itself, and passes its file and platform in KLAMM_MODULE and
+KLAMM_PURE_PYTHON=1 builds without the extension, and KLAMM_REQUIRE_NATIVE=1 fails the build if it cannot be compiled.
+The extension uses Python's stable ABI, so one wheel per platform serves all Python versions. An editable install puts
+it next to its source. `make wheels` compiles the extension itself, and passes its file and platform in KLAMM_MODULE and
 KLAMM_PLATFORM.
 
-The hook also adds a dependency that pyproject.toml cannot express: `lz4` has wheels for Linux with glibc, but not with
-musl, and no environment marker tells the two apart.
+The hook also adds a dependency that pyproject.toml cannot express: `lz4` has Linux wheels for glibc but not for musl,
+and no environment marker distinguishes the two.
 """
 
 from __future__ import annotations

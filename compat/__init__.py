@@ -1,6 +1,6 @@
-"""Tests with unmodified clients and tools, on klamm or on real Kafka.
+"""Tests that use unmodified clients and tools, against klamm or real Kafka.
 
-Begin with README.md. `python -m compat.NAME` finds NAME in any of the folders; imports use the whole name.
+Begin with README.md. `python -m compat.NAME` finds NAME in any subfolder, but imports need the full module path.
 """
 
 import os

@@ -1,6 +1,7 @@
-"""`python -m tests [OPTIONS OF PYTEST]` runs the tests without the mark `slow`, in a few processes side by side.
+"""`python -m tests [OPTIONS OF PYTEST]` runs the tests that are not marked `slow`, in a few parallel processes.
 
-pytest-xdist needs a minute of CPU time more: each of its workers collects all tests, and reports each to a controller.
+pytest-xdist would take an extra minute of CPU time, because each of its workers collects all tests and reports each
+result to a controller.
 """
 
 import os

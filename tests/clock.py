@@ -1,4 +1,4 @@
-"""Clocks that only tests move."""
+"""Fake clocks that advance only when a test tells them to."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What holds for all tests.
+"""Shared pytest configuration for tests/.
 
-Property tests have no time limit: machines differ, and compat/bench measures speed. Their examples are the same in each
-run, so that a result only changes with the code. `--hypothesis-profile random` tries more, and new ones.
+Property tests have no deadline, because machines differ and compat/bench measures speed. They use the same examples in
+each run, so a result changes only with the code. `--hypothesis-profile random` tries more examples, chosen at random.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Thread work that a test runs when it wants to."""
+"""A fake I/O thread pool whose jobs run only when the test says so."""
 
 from __future__ import annotations
 

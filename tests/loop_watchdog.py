@@ -1,8 +1,8 @@
-"""Finds callbacks that hold an event loop too long, and names the place.
+"""Detects callbacks that block an event loop for too long, and reports their location.
 
-What counts is the CPU time that the loop's own thread spends in one callback: neither other processes nor other threads
-add to it. Garbage collections are not counted, since what they cost depends on the tests that ran before. It still
-depends on the machine, so tests that use it have the mark `soak`.
+It measures the CPU time of the loop's thread in one callback, so other processes and threads do not count. Garbage
+collection is excluded, because its cost depends on earlier tests. The result still depends on the machine, so tests
+that use the watchdog are marked `soak`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Each `python -m compat.NAME` that a page of any release names is still a command, in whichever folder it is."""
+"""Tests that every `python -m compat.NAME` command that a release documented still exists, even if its module has
+moved.
+"""
 
 import importlib.util
 import subprocess

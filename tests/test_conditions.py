@@ -1,4 +1,4 @@
-"""The tests run under the conditions that users have, and a run that checks nothing fails. See conftest.py."""
+"""Tests conftest.py: tests run in a process environment like that of users, and a run that checks nothing fails."""
 
 import os
 import runpy

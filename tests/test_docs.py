@@ -1,4 +1,4 @@
-"""What the pages name exists. `compat/features/programs` runs their examples."""
+"""Tests that the links, files and commands in the documentation exist. `compat/features/programs` runs the examples."""
 
 import importlib.util
 import json

@@ -1,4 +1,4 @@
-"""The build hook: what it makes of a machine without a compiler, and of a source that does not compile."""
+"""Tests the build hook, including a machine without a compiler and a source file that does not compile."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The watchdog names what holds the loop, and lets pass what only waits or runs elsewhere."""
+"""Tests that the watchdog reports callbacks that block the loop, and ignores waiting and work on other threads."""
 
 from __future__ import annotations
 

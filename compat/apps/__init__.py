@@ -1,4 +1,4 @@
-"""Applications that are built on Kafka run unchanged: Connect, MirrorMaker, Streams, Spring and others.
+"""Tests that applications built on Kafka run unchanged: Connect, MirrorMaker, Streams, Spring and others.
 
 Begin with `streams/suite.py`.
 """

@@ -1,1 +1,5 @@
-"""klamm beside real Kafka on the same machine: `python -m compat.bench` (docs/internals/benchmarks.md)."""
+"""Benchmarks klamm against real Kafka on the same machine: `python -m compat.bench` (docs/internals/benchmarks.md).
+
+Begin with `subject.py`, the base class of a benchmark. `run.py` runs each benchmark on each compared server, which is
+called a side (`side.py`).
+"""

@@ -1,6 +1,7 @@
-"""`python -m compat.bench`: klamm beside Kafka, kfake and the floor, round by round, and the ratios of their medians.
+"""`python -m compat.bench` benchmarks klamm, Kafka, kfake and a minimal C server (the floor) in alternating rounds, and
+prints the ratios of their medians.
 
-Nothing counts before Kafka's JVM is warm.
+Measurement begins only after Kafka's JVM has warmed up.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The servers that are compared, by the names of their sides."""
+"""Defines the servers that the benchmarks compare, and the names that select them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people send: the broker's CPU for real client libraries that send one record at a time (senders/)."""
+"""Measures the broker's CPU time when real client libraries send one record at a time (see senders/)."""
 
 from __future__ import annotations
 

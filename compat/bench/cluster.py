@@ -1,7 +1,7 @@
-"""`python -m compat.bench --cluster`: clusters of three nodes of klamm and of Kafka.
+"""`python -m compat.bench --cluster` benchmarks three-node clusters of klamm and Kafka.
 
-Replicated writes and failovers are measured with both clusters running, in turns; the growth with partitions one after
-the other, since 30,000 replicas of one side would be in the figures of the other.
+For replicated writes and failovers, both clusters run at once and are measured alternately. For scaling by partition
+count only one runs at a time, because its 30,000 replicas would distort the other cluster's results.
 """
 
 from __future__ import annotations

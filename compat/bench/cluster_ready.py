@@ -1,4 +1,6 @@
-"""How long a test waits for `klamm.testing.Cluster`: the first one of a process with its imports, and a further one."""
+"""Measures the startup time of `klamm.testing.Cluster`: for a process's first cluster, including imports, and for a
+later cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""How a cluster of three grows with its partitions, three replicas each: creation, metadata, memory, failover.
+"""Measures how a three-node cluster scales with its partition count: topic creation, metadata, memory and failover.
 
-Each side has the machine to itself, on a cluster of its own for each size.
+Each partition has three replicas. Each size gets a new cluster, and only one cluster runs at a time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A running cluster of three nodes as a side of the benchmark: topics have three replicas, CPU and memory are sums."""
+"""Adapts a running three-node cluster to the benchmarks.
+
+Topics have three replicas, and CPU time and memory are summed over the nodes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Many connections: how fast they are opened (each asks for ApiVersions and is reset), and what idle ones cost."""
+"""Measures how fast connections are accepted (each sends ApiVersions and is reset), and the cost of idle
+connections.
+"""
 
 from __future__ import annotations
 

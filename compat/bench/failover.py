@@ -1,5 +1,7 @@
-"""Time without service when a node goes: writes when it leads partitions, changes of the metadata when it leads the
-quorum. Killed (SIGKILL) and stopped cleanly (SIGTERM); and how long it takes until the node is back in every ISR.
+"""Measures downtime when a node is killed (SIGKILL) or shut down cleanly (SIGTERM).
+
+Losing a partition leader interrupts writes, and losing the active controller interrupts metadata changes. The time
+until the node is back in every ISR is measured too.
 """
 
 from __future__ import annotations

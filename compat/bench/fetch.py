@@ -1,4 +1,4 @@
-"""Fetch by one raw connection, of data that the page cache holds: from the segment in use, and from sealed ones."""
+"""Measures Fetch over one raw connection, from the active segment and from older segments, all in the page cache."""
 
 from __future__ import annotations
 

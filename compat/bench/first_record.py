@@ -1,6 +1,6 @@
-"""The requests with which a new producer and a new consumer come to their first record.
+"""Sends the requests that a new producer and a new consumer need for their first record.
 
-The libraries pause for 100 ms or more after a retriable error, and a figure with them would measure those pauses.
+Client libraries back off for 100 ms or more after a retriable error, so using them would mostly measure the backoff.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The goals: ratios of figures from one run, and the bounds that they are to keep."""
+"""Defines the performance goals. Each goal is a bound on the ratio of two results from the same run."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Groups of every kind: members join and leave, and the memory of many groups.
+"""Measures joining and leaving for each group type, and the memory use of many groups.
 
-Members are bare requests: one without news sends its next heartbeat after milliseconds, not seconds, and gives up
-partitions at once. In the newer protocols a group gets its second assignment 1 s after the first
-(`assignment.interval.ms`); a departure is measured when that time is over.
+Members are simulated with raw requests. They send heartbeats within milliseconds instead of seconds, and revoke
+partitions immediately. In the newer protocols, a group's second assignment comes 1 s after its first
+(`assignment.interval.ms`), so leaving is measured after that interval.
 """
 
 from __future__ import annotations

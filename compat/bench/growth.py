@@ -1,6 +1,7 @@
-"""How the broker's CPU grows with connections, partitions and members: the same work for each of 100, 1,000 and 10,000.
+"""Measures how the broker's CPU time scales with 100, 1,000 and 10,000 connections, partitions or group members.
 
-Each size has a new broker, on which a small run has done what is only done once.
+The work per item is the same at each size. Each size gets a new broker, and a small warm-up run excludes one-time
+costs.
 """
 
 from __future__ import annotations

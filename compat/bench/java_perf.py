@@ -1,4 +1,6 @@
-"""Kafka's own ProducerPerformance and ConsumerPerformance, each in a JVM of its own with the options of its script."""
+"""Runs Kafka's ProducerPerformance and ConsumerPerformance, each in its own JVM with the options of its
+shell script.
+"""
 
 from __future__ import annotations
 

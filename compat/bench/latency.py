@@ -1,5 +1,8 @@
-"""Latency at fixed rates, counted from when a request was due (open loop): 500 requests a second alone, beside 1 MB
-batches from another connection, and end to end; and higher rates."""
+"""Measures latency at fixed request rates, from the time each request was scheduled (open loop).
+
+At 500 requests a second it is measured alone, while another connection sends 1 MB batches, and end to end. Higher rates
+are measured too.
+"""
 
 from __future__ import annotations
 

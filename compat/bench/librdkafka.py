@@ -1,7 +1,8 @@
-"""confluent-kafka (librdkafka) in this process: records of 1,000 bytes, linger 5 ms; and read back.
+"""Measures producing and consuming 1,000-byte records with confluent-kafka (librdkafka) in this process, with 5 ms
+linger.
 
-The consumer's local queue must be large: when it is full, `fetch.queue.backoff.ms` (1 s) stalls the fetching, and
-what is measured is the client's pause.
+The consumer's local queue must be large. A full queue pauses fetching for `fetch.queue.backoff.ms` (1 s), and the
+benchmark would measure that pause.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The memory of the brokers after everything that ran before."""
+"""Measures each broker's memory use after the preceding benchmarks."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What the log costs as it grows: recovery by bytes, start, stop, memory and open files by partitions.
+"""Measures how recovery time scales with log size, and how startup, shutdown, memory and open files scale with
+partitions.
 
-On brokers of their own. Times are from the process's start until every partition has its leader again, so Kafka's
-include the start of a JVM: the rows for several sizes tell the slope.
+These benchmarks start their own brokers. Times run from process start until every partition has a leader again, so
+Kafka's include JVM startup. Compare the rows for different sizes to see the slope.
 """
 
 from __future__ import annotations

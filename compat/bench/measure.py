@@ -1,4 +1,4 @@
-"""What a broker's process costs, as the kernel counts it: CPU time and memory. Linux only."""
+"""Reads the CPU time and memory use of a broker process from the kernel. Linux only."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Metadata of 10 topics of 1,000 partitions: asked again and again, after a new topic, and after a change of all.
+"""Measures Metadata requests for 10 topics of 1,000 partitions.
 
-A broker that keeps encoded answers is also measured where it cannot use them: right after another topic was created,
-and when every topic has got another partition.
+A broker may cache encoded responses. So the request is measured when it is repeated, and also in two cases that
+invalidate a cache: after another topic is created, and after every topic gets another partition.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The metrics: key, label, unit, and whether more is better."""
+"""Defines each benchmark metric: its key, label and unit, and whether higher is better."""
 
 from __future__ import annotations
 

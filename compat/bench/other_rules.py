@@ -1,4 +1,4 @@
-"""Small requests on a broker that has a quota and a fault rule for another client, and on one that has none."""
+"""Measures whether a quota and a fault rule for one client slow down the small requests of another client."""
 
 from __future__ import annotations
 

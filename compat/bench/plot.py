@@ -1,7 +1,7 @@
-"""The figures as a picture: how many times better or worse than Kafka klamm is, metric by metric, as SVG.
+"""Draws an SVG bar chart of how many times better or worse klamm is than Kafka in each metric.
 
-One scale for all units: a bar to the right is a metric in which klamm is better, its length the logarithm of the ratio
-of the medians; the thin line is what the rounds' best and worst would have given.
+All metrics share one scale. A bar to the right means that klamm is better, and its length is the logarithm of the ratio
+of the medians. The thin line shows the range between the best and worst rounds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Produce by raw connections: tiny requests, batches of 16 KB and of 1 MB. acks=all."""
+"""Measures Produce with acks=all over raw connections: tiny requests, 16 KB batches and 1 MB batches."""
 
 from __future__ import annotations
 

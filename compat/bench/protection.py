@@ -1,4 +1,4 @@
-"""Protected brokers: the usual metrics over TLS, or with ACLs."""
+"""Sets up brokers with TLS or ACLs, so that the usual benchmarks can measure the cost of these."""
 
 from __future__ import annotations
 

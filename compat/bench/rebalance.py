@@ -1,5 +1,8 @@
-"""A classic group whose members all change their subscription at once: from the first JoinGroup to the last
-assignment. No member waits for a heartbeat, so that it is the coordinator's time."""
+"""Measures a classic group's rebalance after all members change their subscription at once.
+
+The time runs from the first JoinGroup to the last assignment. No member waits for a heartbeat, so only the
+coordinator's time is measured.
+"""
 
 from __future__ import annotations
 

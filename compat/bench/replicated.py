@@ -1,4 +1,6 @@
-"""acks=all with three replicas, on one machine: throughput of two libraries, and latency at 500 requests a second."""
+"""Measures acks=all with three replicas on one machine: the throughput of two client libraries, and latency at 500
+requests a second.
+"""
 
 from __future__ import annotations
 

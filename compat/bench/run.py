@@ -1,4 +1,6 @@
-"""One run: the sides take turns in each subject, A B C and then C B A, so that a slow moment meets all of them."""
+"""Runs the benchmarks. Servers alternate (A B C, then C B A), so that a slow period of the machine affects
+all of them.
+"""
 
 from __future__ import annotations
 

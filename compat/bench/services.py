@@ -1,4 +1,6 @@
-"""What the HTTP services of klamm cost: start and memory, and producers while somebody watches the console."""
+"""Measures the cost of klamm's HTTP services: startup time, memory, and produce performance while the
+console is open.
+"""
 
 from __future__ import annotations
 

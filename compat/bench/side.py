@@ -1,6 +1,6 @@
-"""One of the servers that are compared, and the load that is put on it.
+"""Defines `Side`, which is one of the compared servers with the means to put load on it.
 
-A subject does the same to each of its sides.
+A benchmark (`Subject`) does the same work on each side.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Produce and fetch over sizes of records and of batches: each combination a moment, two connections, acks=all."""
+"""Measures Produce and Fetch briefly for each combination of record size and batch size, with two connections and
+acks=all.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The start of a broker, and its memory at rest. Each round starts brokers of its own.
+"""Measures a broker's startup time and idle memory. Each round starts new brokers.
 
-`kafka-storage format` is not counted for Kafka; klamm formats while it starts.
+Kafka's time excludes `kafka-storage format`. klamm's includes formatting, which it does during startup.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The members of groups that `steps.py` measures. Each reads on its own, and notes the records that it gets."""
+"""The group members that `steps.py` measures. Each polls in the background and keeps the records that it receives."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How long the steps of a typical test take, with the default timing of seven clients, on klamm and on Kafka.
+"""Measures the steps of a typical test on klamm and on Kafka, with the default timing settings of seven clients.
 
 python -m compat.bench.steps --json docs/internals/benchmarks-steps.json    # ten minutes
 python -m compat.bench.page

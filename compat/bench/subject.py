@@ -1,4 +1,6 @@
-"""The form of a subject: what it prepares once a broker, measures in each round, and cleans up."""
+"""Defines `Subject`, the base class of a benchmark: it prepares once per broker, measures in each round,
+and cleans up.
+"""
 
 from __future__ import annotations
 

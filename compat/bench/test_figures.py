@@ -1,4 +1,4 @@
-"""From samples to the table of goals and to the page. No broker is needed."""
+"""Tests how samples become the goals table and the benchmarks page. No broker is needed."""
 
 from __future__ import annotations
 

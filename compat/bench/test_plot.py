@@ -1,4 +1,4 @@
-"""The picture of the figures. No broker is needed."""
+"""Tests the SVG chart of the benchmark results. No broker is needed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The turns of a run, and the servers and clients that it measures."""
+"""Tests the order of a benchmark run, and the servers and clients that it measures."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Transactions with one record for each partition, and what `read_committed` costs a consumer.
+"""Measures transactions with one record per partition, and the cost of `read_committed` for a consumer.
 
-A producer waits for each response, and begins the next transaction at once, as with transaction version 2.
+A producer waits for each response and begins the next transaction immediately, as with transaction version 2.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Compares brokers with the ledger: the log, the committed offsets, and at the end the files of the replicas.
+"""Checks brokers against the ledger: their logs, committed offsets and, after the last round, replica files.
 
-It reads with new consumers of librdkafka, which know nothing but the bootstrap address.
+It reads with new librdkafka consumers, which know only the bootstrap address.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The frame of the commands: their options, the brokers that they start, their report and their exit status."""
+"""Shared code of the chaos commands: options, broker startup, the report and the exit status."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""What the broker has promised, kept outside of it, and the comparison of its answers with that.
+"""The ledger records what the broker has acknowledged, and compares later reads with that.
 
-The ledger outlives every kill. It only takes in what a client library reported as acknowledged, and it never forgives:
-a broken promise is a violation in words, and the loop ends with all of them. Thread-safe; no I/O.
+It lives outside the broker, so it survives every kill, and it records only what a client library reported as
+acknowledged. Each violation is kept as a message and reported when the loop finishes. The ledger is thread-safe and
+does no I/O.
 
-It also measures for how long producers could not go on after a fault: until each partition has accepted a new record.
+It also measures how long a fault blocks producers: the time until each partition has accepted a new record.
 """
 
 from __future__ import annotations

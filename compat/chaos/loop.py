@@ -1,4 +1,4 @@
-"""The loop of all suites: load, a fault, its repair and the checks, round after round."""
+"""The main loop of all chaos suites. Each round applies load, injects a fault, repairs it and runs the checks."""
 
 from __future__ import annotations
 

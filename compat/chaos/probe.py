@@ -1,7 +1,7 @@
-"""When a partition can be written to: single records with acks=all, each to the leader that a broker names.
+"""Detects when a partition is writable, by sending single records with acks=all to the leader that a broker reports.
 
-No library stands between: no back-off, no queue, no request that waits for its timeout. What a client library makes of
-a leader's death is measured apart, by the load.
+The probe uses raw requests, so a client library's backoff, queue and request timeout do not affect the result. The
+workload separately measures how client libraries react to the loss of a leader.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The clients of the load: idempotent producers and committing groups of two libraries, each on a thread.
+"""The workload's clients: idempotent producers and committing consumer groups of two libraries, each on a thread.
 
-No retries of our own: the libraries deal with the broker's deaths, and what they report goes into the ledger as it is.
+They add no retries to those of the libraries, and put what the libraries report into the ledger unchanged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The client libraries, which all run the same steps.
+"""Tests that run the same steps with each client library.
 
-Begin with `scenario.py`; `drive/` speaks with the programs in other languages.
+Begin with `scenario.py`. `drive/` controls the client programs that are written in other languages.
 """

@@ -1,9 +1,13 @@
-"""A client's own tests, held to lists: what must pass on klamm, what does not pass yet, what differs on purpose.
+"""Checks the results of a client library's own tests against lists of expected results.
 
-`tests.allow` only grows. The others give a reason behind `#` for every test: `tests.later` the capability that klamm
-does not have yet, `tests.explained` the known difference that it shows (docs/reference/differences.md), `tests.unfit`
-why it does not pass, or not always, on real Kafka either. Real Kafka must pass all but the last:
-that calibrates a run.
+`tests.allow` lists the tests that must pass on klamm, and only grows. The other lists give a reason after `#` for each
+test:
+
+- `tests.later`: the feature that klamm does not have yet.
+- `tests.explained`: the known difference that the test shows (docs/reference/differences.md).
+- `tests.unfit`: why the test fails or is flaky on real Kafka too.
+
+Real Kafka must pass all tests but the unfit ones, which shows that the run itself is valid.
 """
 
 from __future__ import annotations

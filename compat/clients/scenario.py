@@ -1,7 +1,7 @@
-"""The steps every client runs against a broker, the records it sends, and the comparison of what comes back.
+"""The shared scenario: the steps that every client library runs, the records that it sends, and the checks.
 
-A client folder gives an adapter (`Client`, `Producer`, `Consumer`); everything that decides pass or fail stands here,
-so that all clients are held to the same rule: each acknowledged record is read back once, unchanged, at its offset.
+Each client folder provides an adapter (`Client`, `Producer`, `Consumer`). All assertions are here, so the same rule
+applies to every client: each acknowledged record is read back exactly once, unchanged, at its offset.
 """
 
 from __future__ import annotations

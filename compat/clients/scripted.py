@@ -1,11 +1,10 @@
-"""Scripts of ours that a client runs against a broker: the same steps on every target, each with a known outcome.
+"""Runs client scripts against a broker, and compares each step's outcome with the outcome recorded on real Kafka.
 
-A step is named and has an outcome, text or JSON, in which nothing differs from run to run. `outcomes.json` of a
-client's folder holds what came of each step on real Kafka; a step passes where the same comes of it. So a script
-needs no expectations of its own, and cannot have wrong ones.
+A step has a name and an outcome, which is text or JSON that is the same in every run. Kafka's outcomes are in
+`outcomes.json` in the client's folder. Scripts therefore need no assertions, and cannot have wrong ones.
 
     python -m compat.scripted [SCRIPT ...] --target klamm|kafka|HOST:PORT    # compare
-    python -m compat.scripted SCRIPT --target kafka --record                 # write down what real Kafka does
+    python -m compat.scripted SCRIPT --target kafka --record                 # record real Kafka's outcomes
 """
 
 from __future__ import annotations

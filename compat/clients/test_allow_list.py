@@ -1,4 +1,4 @@
-"""Lists and scripts hold a client to what it must pass: what is lost, what may differ, what is tried again."""
+"""Tests how allow-lists and scripts judge results: which tests must pass, which may differ, and which are retried."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The comparison itself must be able to fail: a lost, repeated, changed, moved or invented record is found."""
+"""Tests that the shared scenario's checks detect lost, duplicated, changed, moved and invented records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Real clients and tools use what klamm has around the broker: console, registry, security, image and proxy.
+"""Tests of klamm's features beyond the broker, with real clients and tools: console, registry, security, image and
+proxy.
 
 Begin with `programs/`.
 """

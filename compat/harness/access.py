@@ -1,4 +1,4 @@
-"""How the kit gets in: TLS and SASL (PLAIN, SCRAM) on the connections to a broker that it did not start."""
+"""TLS and SASL (PLAIN, SCRAM) for the kit's connections to a broker that it did not start."""
 
 from __future__ import annotations
 

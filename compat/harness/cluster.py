@@ -1,7 +1,7 @@
-"""A cluster of processes on 127.0.0.1, alike to a test whether they are klamm's or real Kafka's.
+"""The common interface of klamm and Kafka clusters on 127.0.0.1.
 
-Every node is a child process with a directory of its own, and keeps its ports and its data over `stop`, `kill` and
-`start`. Brokers have the ids 1, 2, ...; controllers that are no brokers 101, 102, ...
+Each node is a child process with its own directory, and keeps its ports and data across `stop`, `kill` and `start`.
+Broker ids are 1, 2, ..., and dedicated controllers have the ids 101, 102, ...
 """
 
 from __future__ import annotations

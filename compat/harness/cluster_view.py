@@ -1,7 +1,7 @@
-"""Questions to the nodes of a cluster, in Kafka's own requests, to whichever node answers in time.
+"""Queries a cluster's state with Kafka requests, from the first node that responds.
 
-A node that is stopped takes connections and says nothing: every question has a short timeout, and the next node is
-asked.
+A paused node accepts connections but never responds, so each request has a short timeout and then goes to the next
+node.
 """
 
 from __future__ import annotations

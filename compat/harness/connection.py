@@ -1,6 +1,6 @@
-"""Set-up and look-ups with klamm's client, and `Connection` for tests whose subject is the exact request.
+"""Test setup and lookups with klamm's client, and `Connection` for tests that must control the exact request.
 
-All of it works with klamm and with Kafka. What a test checks about records is read by a real client instead.
+These work with both klamm and Kafka. Tests that check records read them with a real client library instead.
 """
 
 from __future__ import annotations

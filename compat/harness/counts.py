@@ -1,4 +1,7 @@
-"""The type of options such as `--seeds` and `--rounds`: a check that runs zero times would pass."""
+"""An argparse type for options such as `--seeds` and `--rounds`.
+
+It rejects zero, because a check that never runs would pass.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Facts from the data directory of a node: its id, its checkpoints, its snapshots, where its metadata log begins."""
+"""Reads a node's data directory: its id, checkpoints, snapshots and metadata log start offset."""
 
 from __future__ import annotations
 

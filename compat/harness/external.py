@@ -1,4 +1,7 @@
-"""A server that runs already. It cannot be stopped or looked into, and `compat.kit.guard` protects its owner's data."""
+"""A target for a server that is already running.
+
+Tests cannot stop it or read its files, and `compat.kit.guard` protects its data.
+"""
 
 from __future__ import annotations
 

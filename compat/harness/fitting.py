@@ -1,4 +1,4 @@
-"""Builds a request for any version from the values of all versions."""
+"""Builds a request of a given version from field values that cover all versions."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Targets by name: a process, a container, or a server that already runs.
+"""Creates a target by name, as a process, a container, or a connection to a running server.
 
-`klamm`, `kafka` (the newest release), `kafka-4.3` and the other older releases of `releases.py`, or HOST:PORT of a
-running server. Kafka comes from its jars if Java is installed, else from a container; a provider that cannot do it
-reports what is missing.
+The names are `klamm`, `kafka` (the newest release), `kafka-4.3` and the other releases in `releases.py`, or HOST:PORT.
+Kafka runs from its jars if Java is installed, and otherwise in a container. If neither is possible, the error says what
+is missing.
 """
 
 from __future__ import annotations

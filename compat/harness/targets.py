@@ -1,7 +1,7 @@
-"""The brokers that the compat tests run against: klamm, and real Kafka from its jars.
+"""The targets that the compat tests run against: klamm, and real Kafka from its jars.
 
-Both are one node with one listener on 127.0.0.1, started as a child process with a data directory of its own, and look
-alike to a test. A target keeps its port and its data directory over `stop`, `kill` and `restart`.
+Both have the same interface. A target is one child process with one listener on 127.0.0.1 and its own data directory.
+It keeps its port and data across `stop`, `kill` and `restart`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The kit gets into real Kafka by TLS and by every mechanism of SASL that it knows, and is told when it does not."""
+"""Tests that the kit connects to real Kafka with TLS and each supported SASL mechanism, and reports failed logins."""
 
 from __future__ import annotations
 

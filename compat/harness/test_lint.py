@@ -1,4 +1,4 @@
-"""`.ci/lint` finds a fault in each language. It installs the linters, so this is no part of CI itself."""
+"""Tests that `.ci/lint` reports an error in each language. It installs the linters, so CI does not run this test."""
 
 import subprocess
 import tempfile

@@ -1,7 +1,7 @@
-"""`klamm compat run`: the same steps on two servers, and a score card of how far the answers are equal.
+"""`klamm compat run` sends the same requests to two servers, and prints a score card of how many responses are equal.
 
-Exit status: 0 when every difference is a known one and no client suite lost a test, 1 otherwise, 2 when the run could
-not be made. The words of error messages are counted apart; they decide the status only for klamm.
+The exit status is 0 if every difference is known and every allow-listed client test passed, 1 otherwise, and 2 if the
+run could not take place. Error message texts are counted separately, and affect the status only for klamm.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which of the advertised API versions a run has asked, which error codes it met, and what the tried server lacks."""
+"""Reports which advertised API versions a run requested, which error codes it saw, and what the tested server lacks."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""`python -m compat.kit.gained CARD.json`: tests that passed and are not on their suite's allow-list yet, put there.
+"""`python -m compat.kit.gained CARD.json` adds newly passing tests to their suite's allow-list.
 
-Lists only grow: what is on one stays, in alphabetical order with what is new.
+It never removes an entry, and keeps each list in alphabetical order.
 """
 
 from __future__ import annotations

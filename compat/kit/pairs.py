@@ -1,4 +1,4 @@
-"""The two brokers of a run: started side by side, asked what they serve, and removed."""
+"""Starts the two brokers of a run in parallel, queries their API versions, and removes them afterwards."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""klamm with a planted fault, to show that the kit sees it: `python -m compat.kit.planted FAULT start ...`.
+"""Runs klamm with an injected bug, to check that the kit detects it: `python -m compat.kit.planted FAULT start ...`.
 
-A fault replaces one handler by a function that spoils its answer. Nothing in klamm knows of it.
+Each bug replaces one handler with a function that corrupts its response. klamm itself has no code for this.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""More random requests by a seed; what two brokers answer differently is made as small as it goes."""
+"""Sends additional seeded random requests, and shrinks each request to which the two brokers respond differently."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cases on a pair of brokers: each runs on both at once, and what came out is compared."""
+"""Runs each case on two brokers concurrently, and compares the results."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The client suites on both brokers: the right one calibrates, the left one is held to the allow-list.
+"""Runs the client suites on both brokers. The right broker is the reference, and the left one must pass the allow-list.
 
-A suite that has failures is run once more: clients' own tests have limits of a second or two, which a busy machine does
-not always keep. What a run has found already is not asked again: `known` are the rows of an unfinished card.
+A suite with failures is retried once, because clients' own tests have timeouts of a second or two, which a busy machine
+can exceed. To resume an unfinished run, pass its rows as `known`; those suites are not run again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The score card's own parts. No broker is needed."""
+"""Unit tests of the score card. No broker is needed."""
 
 from __future__ import annotations
 

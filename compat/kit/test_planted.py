@@ -1,4 +1,4 @@
-"""The comparison ignores neither too much nor too little: it finds injected faults, and real Kafka equals itself."""
+"""Tests that the comparison detects injected bugs, and finds no difference between two real Kafka brokers."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""A difference that random requests find is shown in its smallest form. klamm stands in for both servers, one of them
-with a planted fault."""
+"""Tests that a difference found by random requests is shrunk to a minimal request.
+
+Both servers are klamm, and one of them has an injected bug.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Users of brokers with an authorizer: each has the right to one operation on one type of resource."""
+"""Defines users for brokers with an authorizer. Each user is allowed one operation on one resource type."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Fills a data directory with everything that a broker can have written, over several of its runs.
+"""Fills a data directory with every kind of data that a broker can write, across several restarts.
 
-It has producers of every codec, idempotent and transactional, transactions of every outcome over several segments,
-compacted, truncated and expired logs, and groups of both protocols. Every choice follows from the seed.
+That includes all codecs, idempotent and transactional producers, multi-segment transactions with every outcome,
+compacted, truncated and expired logs, and groups of both protocols. The seed determines every choice.
 """
 
 from __future__ import annotations

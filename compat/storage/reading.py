@@ -1,7 +1,7 @@
-"""Everything that clients can request about a broker's data, as one flat table, to compare brokers.
+"""Reads everything that clients can request about a broker's data into one flat table, to compare brokers.
 
-Keys name the partition or group and the fact; values are plain. Only legitimate changes by a restart are left out: the
-current leader epoch, and the records that a coordinator appends to its own log when it starts.
+Each key names a partition or group and a property, and the values are plain data. Only what a restart may change is
+left out: the current leader epoch, and the records that a coordinator appends to its own log at startup.
 """
 
 from __future__ import annotations

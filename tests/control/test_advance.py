@@ -1,4 +1,4 @@
-"""`advance` makes state older, and leaves members that are alive in their groups."""
+"""Tests that `advance` expires time-based state, but keeps live members in their groups."""
 
 import time
 

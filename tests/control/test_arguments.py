@@ -1,4 +1,4 @@
-"""What all controls do with wrong arguments."""
+"""Tests how controls handle invalid arguments."""
 
 from datetime import timedelta
 

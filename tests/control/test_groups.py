@@ -1,4 +1,4 @@
-"""`expel`, `rebalance` and `move`, with members that go on."""
+"""Tests `expel`, `rebalance` and `move` with running group members."""
 
 import pytest
 

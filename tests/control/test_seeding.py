@@ -1,4 +1,4 @@
-"""Topics, schemas and records that are declared for the start."""
+"""Tests the initial topics, schemas and records that a cluster creates at startup."""
 
 import json
 import threading

@@ -1,4 +1,4 @@
-"""An idempotent producer continues over `reset` and `restore`, and no batch overtakes another."""
+"""Tests that an idempotent producer continues across `reset` and `restore`, and that its batches stay in order."""
 
 import asyncio
 import pkgutil

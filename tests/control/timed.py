@@ -1,7 +1,7 @@
-"""One scenario for each timer that `advance` covers, with single requests, so that they also run on Kafka.
+"""A scenario for each timer that `advance` covers. The scenarios use raw requests, so they also run on Kafka.
 
-Times are in units: a second if they pass in real time, a minute with `advance`. A scenario begins its deadlines, and
-returns what it sees shortly before and after they end. `SCENARIOS` has what Kafka 4.4 shows.
+A time unit is a second in real time, and a minute with `advance`. A scenario starts its timers, and returns what it
+observes shortly before and after they expire. `SCENARIOS` has the results of Kafka 4.4.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""An installation of Kafka without a JVM: its `java` runs klamm with the files that were written for Kafka."""
+"""A fake Kafka installation that needs no JVM: its `java` runs klamm with the files that were written for Kafka."""
 
 import sys
 from pathlib import Path

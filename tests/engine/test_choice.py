@@ -1,4 +1,4 @@
-"""How a Kafka is chosen, and what is wrong with a choice."""
+"""Tests how the Kafka engine's release or installation is selected, and the errors for invalid choices."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Options of `klamm compat run` that would have no effect."""
+"""Tests that `klamm compat run` rejects options that would have no effect."""
 
 from tests.cli.test_start_command import run
 

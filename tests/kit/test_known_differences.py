@@ -1,4 +1,4 @@
-"""A known difference explains the values that it states, and no others."""
+"""Tests that a known difference matches only the values that it states."""
 
 import re
 

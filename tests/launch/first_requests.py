@@ -1,4 +1,6 @@
-"""What a client sends to a new broker, up to three moments: a response, an acknowledged record, a consumed record."""
+"""Sends a client's first requests to a new broker, in three stages: a response, an acknowledged record, a consumed
+record.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node in a child process: no command is cut off, and no failure leaves the parent waiting."""
+"""Tests a node in a child process: no command is truncated, and no failure leaves the parent waiting."""
 
 import asyncio
 import os

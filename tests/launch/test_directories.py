@@ -1,4 +1,6 @@
-"""The directory of a cluster: the first start, later starts, and changes that are refused before any write."""
+"""Tests a cluster's data directory: the first startup, restarts, and changes that are rejected before anything is
+written.
+"""
 
 from __future__ import annotations
 

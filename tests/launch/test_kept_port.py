@@ -1,4 +1,4 @@
-"""A single node with `--port 0` gets the port of its last start."""
+"""Tests that a single node with `--port 0` reuses its previous port after a restart."""
 
 import logging
 import socket

@@ -1,4 +1,6 @@
-"""Clusters that have run are started again: in the other layout, as a copy, or after a node has lost its disk."""
+"""Tests restarting a cluster from existing data: in the other directory layout, from a copy, or after a node lost its
+disk.
+"""
 
 import asyncio
 import json

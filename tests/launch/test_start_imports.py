@@ -1,6 +1,6 @@
-"""What a start imports, counted at three moments, so that work that is only postponed counts, too.
+"""Counts the imports at three stages of startup, so that imports that are merely postponed count too.
 
-Imports are most of the time and memory of a start, and their number does not depend on the load of the machine.
+Imports account for most startup time and memory, and their number does not depend on the machine's load.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Puts one-line bugs into the rules of a subject, and lists those that its tests do not notice.
+"""Mutation testing: injects one-line bugs into a subject's source files, and lists those that its tests miss.
 
-`subjects.toml` has the sources and tests of each subject. `SUBJECT.toml` has the mutants that are left alive, each
-with its reason; any other survivor fails the run. The tests are collected once. Each mutant is a fork of that process
-with one function replaced, and runs only the tests that reach its line, the quickest first.
+`subjects.toml` has the sources and tests of each subject. `SUBJECT.toml` lists the accepted surviving mutants with
+reasons, and any other survivor fails the run. The tests are collected once. Each mutant is a fork of that process with
+one function replaced, and runs only the tests that reach its line, quickest first.
 """
 
 import argparse

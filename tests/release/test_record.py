@@ -1,4 +1,4 @@
-"""Recording a release: what needs no Java, and what goes wrong on the way."""
+"""Tests the parts of recording a release that need no Java, and their error handling."""
 
 from __future__ import annotations
 

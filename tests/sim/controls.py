@@ -1,8 +1,8 @@
-"""Controls among the events on whole nodes: `python -m tests.sim.controls --seeds 1000 --from 0`.
+"""Simulates controls on whole nodes: `python -m tests.sim.controls --seeds 1000 --from 0`.
 
-The world of `groups.py` must process each input once while two tests call controls at random. In odd seeds nodes and
-links fail, too, and a control may end with an error. In even ones it must succeed and have its effect on every
-replica, and a member that is alive must stay in its group. At the end a reset must leave nothing.
+The workload of `groups.py` must process each input once while two tests call controls at random. With odd seeds, nodes
+and links also fail, and a control may return an error. With even seeds, each control must succeed and take effect on
+every replica, and live members must stay in their groups. A final reset must leave no data.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Groups that process each input once, on whole nodes: `python -m tests.sim.groups --seeds 1000 --from 0`.
+"""Simulates exactly-once processing on whole nodes: `python -m tests.sim.groups --seeds 1000 --from 0`.
 
 Transactional producers write the inputs. Members of one group, with the consumer protocol, the classic one or both,
-write an output for each and commit their offsets in the same transaction. Nodes, links and members fail meanwhile. In
-the end there must be one committed output for each committed input.
+write an output for each input and commit their offsets in the same transaction. Nodes, links and members fail
+meanwhile. In the end there must be one committed output for each committed input.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Simulate logs on a disk that fails: python -m tests.sim.log [--rounds 1000] [--seed 1] [--busy] [--plant NAME].
+"""Simulate logs on a failing disk: python -m tests.sim.log [--rounds 1000] [--seed 1] [--busy] [--plant NAME].
 
-A round is one life of the node, which ends in a crash or a stop, and the check after it. A seed has five, and then a
-kill inside an operation with a power cut soon after the restart.
+A round runs the node until it crashes or stops, and then checks its logs. Each seed has five rounds, followed by a kill
+in the middle of an operation and a power cut soon after the restart.
 """
 
 from __future__ import annotations

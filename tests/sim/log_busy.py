@@ -1,7 +1,8 @@
-"""The simulation on a drive of Windows, which neither renames nor removes what is open.
+"""The log simulation on a Windows-like drive, where open files cannot be renamed or deleted.
 
-Other programs open files at random, slow consumers keep views, and a partition is deleted and created again and again.
-Only a planned fault may take a directory offline. When all files are closed, the postponed work must get done.
+Other programs open files at random, slow consumers hold views of them, and a partition is repeatedly deleted and
+recreated. Only an injected fault may take a directory offline. Once all files are closed, the postponed work must
+complete.
 """
 
 from __future__ import annotations

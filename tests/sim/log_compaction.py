@@ -1,7 +1,7 @@
-"""Compacted partitions in the simulation: cleaning passes on the faulty disk, and what may go by them and what may not.
+"""Adds compacted partitions to the log simulation, and checks which records the cleaner may remove on a faulty disk.
 
-Of every key the newest flushed record, or a newer one, must be there, at the offset and with the bytes it was given;
-nothing may be read that was not appended.
+For every key, the newest flushed record or a newer one must remain, with its original offset and bytes. Nothing may be
+read that was not appended.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What one partition was given, and everything that its log must agree with: kept outside of the log.
+"""An independent record of what was appended to one partition, against which its log is checked.
 
-A log may lose what was not synced, and nothing else; what it has is what was appended, at the offsets that were given.
+A log may lose only unsynced records. All that it contains must have been appended, at the same offsets.
 """
 
 from __future__ import annotations

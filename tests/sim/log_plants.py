@@ -1,4 +1,4 @@
-"""Faults planted into the log, each one a promise broken: the simulation must find every one."""
+"""Bugs to inject into the log. Each violates one guarantee, and the simulation must detect them all."""
 
 from __future__ import annotations
 

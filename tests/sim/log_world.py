@@ -1,7 +1,7 @@
-"""The logs of one node on a faulty disk, used at random by a seed: several lives that end in a crash and are checked.
+"""Simulates one node's logs on a faulty disk, with seeded random operations and a check after each crash.
 
-A life consists of steps (appends, flushes, rolls, retention, truncation, checkpoints, clock changes) on `LogDirs`, like
-those of a node. Slow jobs run in a random order. The ledgers have what must be true after a crash.
+Between crashes, it runs the operations of a real node on `LogDirs`: appends, flushes, rolls, retention, truncation,
+checkpoints and clock changes. Slow jobs run in random order. The ledgers say what must be true after a crash.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
-"""Whole nodes on virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0` runs so many and prints the time.
+"""Simulates whole nodes in virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0`.
 
-Each seed is a cluster with its own settings, links and disks, clients that produce, read, commit and administer, and
-faults (`sim_faults.py`). Odd seeds also change the voters, and start with missing directories (`sim_restarts.py`).
-Seeds from 100,000 on also have stalls and a power cut after a restart (`sim_disruptions.py`). What clients were
-promised is checked as they go and at the end, when the faults have stopped: everything must work again within
-WRITABLE_MS, and every replica have the same. A failing seed is printed, and joins `seeds.toml`.
+Each seed defines a cluster with its settings, links and disks, clients that produce, consume, commit and administer,
+and faults (`sim_faults.py`). Odd seeds also change the voters, and restart with missing directories
+(`sim_restarts.py`). Seeds from 100,000 on also have stalls and a power cut after a restart (`sim_disruptions.py`).
+
+The clients' guarantees are checked during the run and at its end. Once the faults stop, the cluster must work again
+within WRITABLE_MS, and all replicas must be equal. A failing seed is printed; add it to `seeds.toml`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Planted bugs for whole nodes: each breaks one promise, in a test only, and the ledgers must find it.
+"""Bugs to inject into whole nodes. Each violates one guarantee, and the ledgers must detect it.
 
-Where the bug lies in the Raft core or in the log, it is the one that their own simulations plant.
+Bugs in the Raft core and in the log are reused from the simulations of those components.
 """
 
 from __future__ import annotations

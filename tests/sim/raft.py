@@ -1,9 +1,9 @@
-"""The Raft core on a heap: `python -m tests.sim.raft --seeds 10000 --from 0` runs so many and prints the time.
+"""Simulates the Raft core with an event queue: `python -m tests.sim.raft --seeds 10000 --from 0`.
 
-Each seed is a cluster of 1 to 7 nodes with its own faults: lost, late, repeated and overtaking messages, partitions
-(full and one-way), crashes that lose what was not synced, slow disks, skewed clocks, voters that come and go,
-snapshots, resignations. Everything is checked after every event (`raft_checks.py`); at the end the faults
-stop, and the cluster must come to agree. A failing seed is printed, and joins `raft_seeds.toml`.
+Each seed defines a cluster of 1 to 7 nodes and its faults: lost, delayed, duplicated and reordered messages, full and
+one-way partitions, crashes that lose unsynced data, slow disks, clock skew, voter changes, snapshots and resignations.
+`raft_checks.py` checks the invariants after every event. At the end the faults stop, and the cluster must converge. A
+failing seed is printed; add it to `raft_seeds.toml`.
 """
 
 from __future__ import annotations

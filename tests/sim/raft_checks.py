@@ -1,7 +1,7 @@
 """Checks the invariants of a simulated quorum after every event, independently of the core's code.
 
-Logs are compared by chains: a batch is known by its base offset and epoch, and must have the same content and the same
-batch before it in every log it is ever in. By induction, equal last batches are equal logs.
+A batch is identified by its base offset and epoch. In every log that ever contains it, it must have the same content
+and the same predecessor. By induction, two logs with the same last batch are equal.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Planted bugs: each takes one rule out of the core, in a test only, and the checkers must find it.
-
-A checker that has never failed proves nothing.
-"""
+"""Bugs to inject into the Raft core. Each disables one rule, to prove that the checkers detect the result."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """A simulated quorum: nodes, disks and the network, in virtual time and determined by one seed.
 
-A disk keeps what was synced, and of what was not any first part. The network delays, drops, repeats and overtakes.
+After a crash, a disk keeps the synced data and a random prefix of the unsynced data. The network delays, drops,
+duplicates and reorders messages.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Replication on a heap: `python -m tests.sim.replication --seeds 10000 --from 0` runs so many and prints the time.
+"""Simulates replication with an event queue: `python -m tests.sim.replication --seeds 10000 --from 0`.
 
-Each seed is one partition on 2 to 5 brokers with faults of its own: messages lost, late and repeated, brokers cut off
-from each other or from the controller, crashes that lose what was not synced, clean restarts. Checked is what
-`replication_world.Checker` says; at the end the faults stop, and if the partition still may have a leader, everybody
-must come to have the same log, all of it committed, and be in sync.
+Each seed defines one partition on 2 to 5 brokers and its faults: lost, delayed and duplicated messages, brokers cut off
+from each other or from the controller, crashes that lose unsynced data, and clean restarts. `replication_checks.py` has
+the invariants. At the end the faults stop. If the partition can still have a leader, all replicas must then become in
+sync, with the same fully committed log.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What must hold in the simulation of replication, whatever happens."""
+"""The invariants of the replication simulation."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Planted bugs: each takes one rule out of replication, in a test only, and the checker must find it.
-
-A checker that has never failed proves nothing.
-"""
+"""Bugs to inject into replication. Each disables one rule, to prove that the checker detects the result."""
 
 from __future__ import annotations
 

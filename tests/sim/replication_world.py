@@ -1,8 +1,8 @@
-"""Brokers, a controller and a network as values, around the rules of `replication/isr.py` and `following.py`.
+"""Simulated brokers, a controller and a network that exercise `replication/isr.py` and `following.py` on one partition.
 
-One partition. Time is a heap of events, and a seed determines all random choices. A crash loses records that were not
-synced; messages are delayed, lost, repeated and reordered. The checker examines every new high watermark, election and
-truncation: committed records are the same on all brokers, and are never lost.
+Time is a queue of events, and a seed determines all random choices. A crash loses unsynced records, and messages are
+delayed, lost, duplicated and reordered. The checker examines every new high watermark, election and truncation:
+committed records must be the same on all brokers, and must never be lost.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Every control under producers that never pause: `python -m tests.sim.resets --seeds 1000 --from 0`.
+"""Simulates all controls while producers send continuously: `python -m tests.sim.resets --seeds 1000 --from 0`.
 
-Each round is a test: it begins with `reset` or `restore`, injects a retriable error, and calls other controls. Each
-record that was sent and acknowledged in this round must be stored once and in order, and none that was acknowledged
-before it, except those of the snapshot. In odd seeds nodes also stall, and are killed and started.
+Each round acts like a test: it begins with `reset` or `restore`, injects a retriable error, and calls other controls.
+Each record that was sent and acknowledged in the round must be stored once and in order. Records that were acknowledged
+earlier must be gone, except those in the snapshot. With odd seeds, nodes also stall, and are killed and restarted.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Two brokers get the same read events, and only one uses native code for Produce and Fetch. They must stay alike.
+"""Compares the native Produce and Fetch code with the Python code, by feeding the same input to a broker with each.
 
-python -m tests.sim.shortcut --seeds 2000 --from N [--sanitize]
+    python -m tests.sim.shortcut --seeds 2000 --from N [--sanitize]
 
-Most requests are ordinary. Others are damaged, repeated or cut, and between them segments roll, fetches wait, settings
-and leaders change, transactions begin and end, and the disk fails. `--sanitize` compiles the C code with the checks of
+Most requests are ordinary, and some are corrupted, duplicated or truncated. Between requests, segments roll, fetches
+wait, settings and leaders change, transactions begin and end, and the disk fails. `--sanitize` compiles the C code with
 AddressSanitizer and UndefinedBehaviorSanitizer.
 """
 

@@ -1,6 +1,6 @@
-"""Somebody who creates and deletes topics and changes settings, one operation after the other.
+"""A simulated admin client that creates and deletes topics and changes configs, one operation at a time.
 
-What was answered must hold at the end. What was not answered may still come, and nothing is claimed of it.
+An acknowledged operation must be in effect at the end. An operation without a response may or may not take effect.
 """
 
 from __future__ import annotations

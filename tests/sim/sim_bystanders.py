@@ -1,4 +1,4 @@
-"""Clients that know what `advance` and `compact` must do to them, and what they must not."""
+"""Simulated clients that check the required and the forbidden effects of `advance` and `compact`."""
 
 from __future__ import annotations
 

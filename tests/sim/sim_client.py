@@ -1,4 +1,4 @@
-"""What every simulated client shares: connections to brokers, who leads what, and asking until somebody answers."""
+"""The base of all simulated clients: broker connections, leader lookup and retries."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Real nodes on simulated machines: started, killed, cut off from power, frozen, and started again.
+"""Runs real nodes on simulated machines, which can be started, killed, powered off, frozen and restarted.
 
-A machine keeps its disk and the skew of its clock over all lives of its node; everything else ends with a life.
+Only a machine's disk and its clock skew survive a restart of its node.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Readers of committed records: as consumers read with read_committed, and by the markers of the whole log."""
+"""Reads committed records in two ways: as a read_committed consumer does, and from the markers in the whole log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Readers of single partitions, members of groups with committed offsets, and the reader that judges at the end."""
+"""Simulated consumers: single-partition readers, group members that commit offsets, and the reader for the
+final check.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Simulated machines as the nodes of controls."""
+"""Adapts simulated machines to the node interface that controls use."""
 
 from __future__ import annotations
 

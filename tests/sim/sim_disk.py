@@ -1,6 +1,7 @@
-"""The disk of a simulated node and what works on it: threads become jobs that take virtual time.
+"""A simulated node's disk and I/O threads. Work for a thread becomes a job that takes virtual time.
 
-Jobs of one lane stay in order, those of different lanes overtake each other, and a crash comes between any two of them.
+Jobs in the same lane keep their order, jobs in different lanes can be reordered, and a crash can come between any two
+jobs.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Two disruptions that random faults almost never produce: a stall at the worst time, and a power cut after a restart.
 
-They happen one at a time in a healthy cluster while its clients work. Only seeds from FIRST_SEED on have them, so that
-the lower seeds, on which `seeds.toml` and the planted bugs depend, keep their histories.
+They happen one at a time in a healthy cluster under load. Only seeds from FIRST_SEED on have them, so that the lower
+seeds, on which `seeds.toml` and the injected bugs depend, keep their behaviour.
 """
 
 from __future__ import annotations

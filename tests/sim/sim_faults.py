@@ -1,4 +1,4 @@
-"""What happens to a cluster, as data: a plan is drawn from the seed, and carried out while clients work."""
+"""Generates a plan of faults from the seed, and applies it to a cluster while clients run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the members of one group know together: who had a partition when, and which offsets are committed."""
+"""The shared record of one group's members: who owned each partition when, and which offsets are committed."""
 
 from __future__ import annotations
 

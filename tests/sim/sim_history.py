@@ -1,8 +1,12 @@
-"""What clients were promised and what they saw, and whether the two agree. An outside ledger: it asks no node.
+"""Records what clients had acknowledged and what they read, and checks these invariants without querying any node:
 
-Letters are those of the invariants: I1 acknowledged is there, at its offset; I2 nothing that nobody sent; I3 one value
-per offset, for everybody, for ever; I4 a producer's order, nothing twice; I5 ends never go back; I7 committed offsets
-never go back and a partition has one owner in a generation; I8 answered metadata operations hold.
+- I1: An acknowledged record is present at its offset.
+- I2: Every record that is read was sent.
+- I3: An offset has the same value for every reader, forever.
+- I4: A producer's records are in order and not duplicated.
+- I5: End offsets never decrease.
+- I7: Committed offsets never decrease, and a partition has one owner per generation.
+- I8: Acknowledged metadata operations stay in effect.
 """
 
 from __future__ import annotations

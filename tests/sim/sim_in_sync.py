@@ -1,6 +1,6 @@
-"""What a leader has committed is on every in-sync replica, with the same bytes, at every moment.
+"""Checks that every in-sync replica always has the same bytes for all that the leader has committed.
 
-Looked at are the moments when that can change: a leader commits, a replica joins the in-sync ones, a log is truncated.
+The check runs whenever that could change: when a leader commits, a replica joins the ISR, or a log is truncated.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""An event loop whose time is virtual: when nothing is ready, it is at once the time of the next timer.
+"""An event loop with virtual time: when no callback is ready, the clock jumps to the next timer.
 
-Every call belongs to an `Owner` (a life of a node, a client), found by its context, so that a whole node can die or
-stand still between two calls. Calls of one owner keep asyncio's order; which owner goes first is drawn from the seed.
-No sockets, no threads; what would wait for ever raises Stuck.
+Every callback belongs to an `Owner` (one run of a node, or a client), which is taken from its context. A whole node can
+therefore crash or stall between two callbacks. One owner's callbacks keep asyncio's order, and the seed decides which
+owner runs next. There are no sockets or threads, and a wait that could never end raises `Stuck`.
 """
 
 from __future__ import annotations

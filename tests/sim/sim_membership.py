@@ -1,7 +1,7 @@
-"""Members of a group: with the consumer protocol (KIP-848) or the classic one.
+"""Simulated group membership, with the consumer protocol (KIP-848) or the classic protocol.
 
-Both have `positions`: their partitions, and where to read on; None until the committed offset is known. Only `poll`
-changes the partitions, so that nothing is taken from a member in the middle of a transaction without its knowledge.
+In both classes, `positions` maps each assigned partition to its next offset, or to None until the committed offset is
+known. Only `poll` changes the assignment, so a member never loses a partition unnoticed in the middle of a transaction.
 """
 
 from __future__ import annotations

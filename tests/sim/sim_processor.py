@@ -1,7 +1,7 @@
-"""A program that processes each input once: it reads, writes and commits its offsets in the same transaction (KIP-447).
+"""A simulated exactly-once processor, which reads, writes and commits its offsets in one transaction (KIP-447).
 
-It dies at any point and comes back, as the same transactional id or as another one, whose open transaction has to time
-out.
+It can crash at any point. It restarts with the same transactional id, or with a new one, in which case the open
+transaction has to time out.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Producers with acks=all: idempotent ones with several batches under way, and plain ones that may repeat themselves.
+"""Simulated producers with acks=all: idempotent ones with several batches in flight, and plain ones that may write
+duplicates.
 
-A producer never gives a batch up: it sends all that is not acknowledged again, in order, until it is told to end.
+A producer never drops a batch. It resends all unacknowledged batches in order until it is stopped.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What changes between two starts: the voters of the quorum, and directories that go missing and come back.
+"""Simulates changes between restarts: different quorum voters, and directories that go missing and come back.
 
-A start keeps everything or is refused. It may only be refused if no broker has the records.
+Startup must either preserve all data or fail. It may fail only if no broker has the records.
 """
 
 from __future__ import annotations

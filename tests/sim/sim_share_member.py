@@ -1,4 +1,6 @@
-"""Members of a share group (KIP-932), and what they know together: accepted records never come again."""
+"""Simulated share group members (KIP-932), and a shared ledger that checks that accepted records are never
+redelivered.
+"""
 
 from __future__ import annotations
 

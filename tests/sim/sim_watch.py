@@ -1,4 +1,4 @@
-"""What no client can see: who leads in which epoch, and whether what is committed is the same everywhere."""
+"""Checks what clients cannot see: which node leads in each epoch, and that committed data is the same on all nodes."""
 
 from __future__ import annotations
 

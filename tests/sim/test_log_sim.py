@@ -1,4 +1,4 @@
-"""A share of the simulated rounds, and the proof that they can fail: every planted fault is found."""
+"""Runs part of the log simulation, and tests that it detects every injected bug."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whole clusters on virtual time in which directories are missing at a start, or the voters have changed."""
+"""Simulates whole clusters that restart with missing directories or changed voters."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""A share of the simulation of whole nodes: the kept seeds, planted bugs, and that a seed tells the same story twice.
+"""Runs part of the whole-node simulation: regression seeds, injected bugs, and a check that a seed is deterministic.
 
-`pytest --soak` adds new seeds and the other planted bugs. The whole: `python -m tests.sim.nodes --seeds 1000 --from N`.
+`pytest --soak` adds new seeds and the remaining injected bugs. For more seeds, run `python -m tests.sim.nodes --seeds
+1000 --from N`.
 """
 
 from __future__ import annotations

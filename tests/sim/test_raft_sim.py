@@ -1,6 +1,6 @@
-"""Part of the Raft simulation: fixed seeds, seeds that have failed before, and every planted bug.
+"""Runs part of the Raft simulation: fixed seeds, regression seeds, and every injected bug.
 
-KLAMM_SIM_SEED=N takes other seeds. For more: `python -m tests.sim.raft --seeds 10000 --from N`.
+KLAMM_SIM_SEED=N selects other seeds. For more, run `python -m tests.sim.raft --seeds 10000 --from N`.
 """
 
 from __future__ import annotations

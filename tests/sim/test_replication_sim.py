@@ -1,6 +1,6 @@
-"""A share of the simulation of replication: fixed seeds, the kept ones, and every planted bug.
+"""Runs part of the replication simulation: fixed seeds, regression seeds, and every injected bug.
 
-KLAMM_SIM_SEED=N takes other seeds. The whole: `python -m tests.sim.replication --seeds 10000 --from N`.
+KLAMM_SIM_SEED=N selects other seeds. For more, run `python -m tests.sim.replication --seeds 10000 --from N`.
 """
 
 from __future__ import annotations

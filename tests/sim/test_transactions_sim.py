@@ -1,6 +1,7 @@
-"""A share of the simulations of transactions, groups, controls and the Schema Registry: seeds and planted bugs.
+"""Runs some seeds and the injected bugs of the simulations of transactions, groups, controls and the Schema Registry.
 
-KLAMM_SIM_SEED=N takes other seeds. More: `python -m tests.sim.groups --seeds 1000 --from N`, .shares, .transactions.
+KLAMM_SIM_SEED=N selects other seeds. For more, run `python -m tests.sim.groups --seeds 1000 --from N`, and likewise
+`tests.sim.shares` and `tests.sim.transactions`.
 """
 
 from __future__ import annotations

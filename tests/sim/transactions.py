@@ -1,7 +1,8 @@
-"""Transactions on whole nodes: `python -m tests.sim.transactions --seeds 1000 --from 0`.
+"""Simulates transactions on whole nodes: `python -m tests.sim.transactions --seeds 1000 --from 0`.
 
-Coordinators, leaders and links fail while producers commit and abort. At the end each transaction must be in the logs
-as a whole or not at all, as the response to its producer was, and readers with read_committed have seen nothing else.
+Coordinators, leaders and links fail while producers commit and abort. At the end, each transaction must be in the logs
+completely or not at all, matching the response that its producer got. Readers with read_committed must have seen only
+committed transactions.
 """
 
 from __future__ import annotations

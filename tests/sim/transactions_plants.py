@@ -1,4 +1,4 @@
-"""Planted bugs of transactions, groups and the Schema Registry: each breaks a rule, and the simulation must find it."""
+"""Bugs to inject into transactions, groups and the Schema Registry. The simulation must detect each one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an application does with a broker, with a client in C that no patch of Python reaches."""
+"""Uses a broker as an application would, through a C client that Python-level patches cannot affect."""
 
 from confluent_kafka import Consumer, Producer
 

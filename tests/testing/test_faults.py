@@ -1,4 +1,6 @@
-"""Fault rules of a whole cluster: a record of the REST API meets the rule of its leader, like one from a socket."""
+"""Tests cluster-wide fault rules: the leader's rule applies to records from the REST API as it does to those from a
+socket.
+"""
 
 import json
 from urllib.request import urlopen

@@ -1,4 +1,4 @@
-"""`localhost` reaches a cluster by IPv4 and by IPv6, with the same rights and the same addresses in responses."""
+"""Tests that `localhost` reaches a cluster over IPv4 and IPv6, with the same permissions and advertised addresses."""
 
 import socket
 import ssl

@@ -1,4 +1,4 @@
-"""What a test does to its process does not reach the cluster, and the reverse."""
+"""Tests that a test's changes to its own process do not affect the cluster, and vice versa."""
 
 import asyncio
 import gc

@@ -1,9 +1,9 @@
-"""Builds the archives that have CPython, klamm and its dependencies, on Linux for all platforms. It needs micromamba.
+"""Builds the archives that bundle CPython, klamm and its dependencies, for all platforms. Needs Linux and micromamba.
 
-python -m tools.release.archives [--into FOLDER] [PLATFORM...]    # `make archives`; the default is dist/
+    python -m tools.release.archives [--into FOLDER] [PLATFORM...]    # `make archives`; the default is dist/
 
-Beside each archive it writes `NAME.zip.files`, with a line `SIZE CRC32 PATH` for each file. The packages of clients/
-read there what a cache must have.
+Next to each archive it writes `NAME.zip.files`, with a line `SIZE CRC32 PATH` for each file. The packages in clients/
+use this list to verify their cache.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Two distributed workers with exactly-once sources: a reader of committed records gets each line once, and in order.
+"""Runs two distributed Connect workers with exactly-once sources. A read_committed consumer must get each line once and
+in order.
 
-A source commits records and its offset in one transaction: the connector `poll` one for each poll, `interval` one for
-all polls of an interval. One worker is killed in between, comes back, and another one is stopped.
+A source commits its records and its offset in one transaction. The connector `poll` uses one transaction per poll, and
+`interval` one per time interval. During the run, one worker is killed and restarted, and one is stopped.
 """
 
 from __future__ import annotations

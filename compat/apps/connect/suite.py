@@ -1,4 +1,4 @@
-"""Kafka Connect as suites: a standalone worker, and distributed workers with exactly-once sources."""
+"""Defines the Kafka Connect suites: a standalone worker, and distributed workers with exactly-once sources."""
 
 from __future__ import annotations
 

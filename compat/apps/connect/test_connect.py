@@ -1,4 +1,4 @@
-"""Kafka Connect works as on real Kafka."""
+"""Tests that Kafka Connect has the same outcomes as on real Kafka."""
 
 from __future__ import annotations
 

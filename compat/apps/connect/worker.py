@@ -1,4 +1,4 @@
-"""Kafka Connect as a child process: a worker with its REST interface, and what MirrorMaker has in common with it."""
+"""Runs a Kafka Connect worker as a child process and calls its REST API. MirrorMaker shares the process handling."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""FastStream in an environment of its own, over aiokafka and over confluent-kafka. A line of JSON a step.
+"""A smoke test of FastStream with aiokafka and confluent-kafka. It runs in its own virtual environment and prints one
+JSON line per step.
 
-Arguments: bootstrap server, a name nobody else uses.
+Arguments: the bootstrap server and a unique name.
 """
 
 from __future__ import annotations

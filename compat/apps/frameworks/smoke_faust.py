@@ -1,6 +1,7 @@
-"""Faust in an environment of its own: one life of an agent that counts words in a table with a changelog.
+"""A smoke test of Faust: one run of an agent that counts words in a table with a changelog topic.
 
-Arguments: bootstrap server, a name nobody else uses, a folder, the first word's number. A line of JSON: the table.
+It runs in its own virtual environment and prints the table as one JSON line. Arguments: the bootstrap server, a unique
+name, a folder, and the number of the first word.
 """
 
 from __future__ import annotations

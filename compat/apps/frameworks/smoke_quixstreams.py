@@ -1,6 +1,7 @@
-"""Quix Streams in an environment of its own: running totals in a state store, over three lives. A line of JSON a step.
+"""A smoke test of Quix Streams: running totals in a state store, over three runs of the application.
 
-Arguments: bootstrap server, a name nobody else uses, a folder for local state, the processing guarantee.
+It runs in its own virtual environment and prints one JSON line per step. Arguments: the bootstrap server, a unique
+name, a folder for local state, and the processing guarantee.
 """
 
 from __future__ import annotations

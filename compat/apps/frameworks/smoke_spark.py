@@ -1,6 +1,7 @@
-"""Spark Structured Streaming in an environment of its own: counts by key from topic to topic, over a restart.
+"""A smoke test of Spark Structured Streaming: counts records by key from one topic into another, across a restart.
 
-Arguments: bootstrap server, a name nobody else uses, a folder for checkpoints, the jars of the connector. JSON lines.
+It runs in its own virtual environment and prints JSON lines. Arguments: the bootstrap server, a unique name, a
+checkpoint folder, and the connector's jars.
 """
 
 from __future__ import annotations

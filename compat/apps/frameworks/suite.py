@@ -1,4 +1,7 @@
-"""Frameworks as suites: Quix Streams, FastStream, Faust and Spark, each in its own environment (`environment.py`)."""
+"""Defines the suites for Quix Streams, FastStream, Faust and Spark.
+
+Each has its own virtual environment (`environment.py`).
+"""
 
 from __future__ import annotations
 

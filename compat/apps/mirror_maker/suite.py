@@ -1,6 +1,6 @@
-"""MirrorMaker as a suite: it copies a topic and the offsets of a group from klamm to the broker under test.
+"""Defines the MirrorMaker suite, which copies a topic and a group's offsets from klamm to the broker under test.
 
-It is killed while it copies, and starts again: the copy has each record once.
+MirrorMaker is killed and restarted while it copies. The copy must have each record exactly once.
 """
 
 from __future__ import annotations

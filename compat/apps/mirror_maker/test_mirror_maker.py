@@ -1,4 +1,4 @@
-"""MirrorMaker copies as to real Kafka."""
+"""Tests that MirrorMaker has the same outcomes as with real Kafka as its target."""
 
 from __future__ import annotations
 

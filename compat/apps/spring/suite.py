@@ -1,4 +1,4 @@
-"""Spring for Apache Kafka as a suite: an application with transactions and a listener for each kind of group."""
+"""Defines the Spring for Apache Kafka suite: an application with transactions and a listener for each group type."""
 
 from __future__ import annotations
 

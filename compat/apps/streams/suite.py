@@ -1,4 +1,4 @@
-"""Kafka Streams as suites: a word count that is restarted, with each processing guarantee and group protocol."""
+"""Defines the Kafka Streams suites: a word count with a restart, for each processing guarantee and group protocol."""
 
 from __future__ import annotations
 

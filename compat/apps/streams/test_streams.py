@@ -1,4 +1,7 @@
-"""Every step of the word count comes out as on real Kafka. `python -m compat.scripted` also runs the third script."""
+"""Tests that each step of the word count has the same outcome as on real Kafka.
+
+One of the three scripts is left to `python -m compat.scripted`.
+"""
 
 from __future__ import annotations
 

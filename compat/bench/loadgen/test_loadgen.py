@@ -1,4 +1,6 @@
-"""The load generator against the broker under test: each mode runs, and what it wrote is what a client reads."""
+"""Tests that each mode of the load generator runs against the broker under test, and that a client can read its
+records.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m compat.bench.senders LIBRARY ...`: the senders of the Python libraries. Settings have values in JSON."""
+"""`python -m compat.bench.senders LIBRARY ...` runs the sender for a Python client library. Setting values are JSON."""
 
 from __future__ import annotations
 

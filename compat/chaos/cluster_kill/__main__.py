@@ -1,6 +1,7 @@
-"""`python -m compat.cluster_kill --target klamm|kafka --rounds 20`: a table of the rounds, times, totals as JSON.
+"""Kills or pauses cluster nodes under load: `python -m compat.cluster_kill --target klamm|kafka --rounds 20`.
 
-The exit status is 1 if a promise was broken or something took too long; the nodes' directories are then kept.
+Prints a table of the rounds, recovery times, and JSON totals. If a guarantee is violated or a time limit is exceeded,
+it exits with status 1 and keeps the nodes' directories.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The loop on a cluster, short; and the proof that it can fail: broken promises are found, on one replica too."""
+"""Runs a few rounds of killing cluster nodes, and tests that the checks detect violations, even on a single replica."""
 
 from __future__ import annotations
 

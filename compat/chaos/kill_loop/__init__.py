@@ -1,1 +1,1 @@
-"""One broker is killed under load, again and again. `__main__.py` combines the usual load with the usual fault."""
+"""Kills and restarts one broker repeatedly under load. Begin with `__main__.py`."""

@@ -1,6 +1,7 @@
-"""`python -m compat.kill_loop --target klamm|kafka --rounds 20`: a table of the rounds, and the totals as JSON.
+"""Kills and restarts a broker under load: `python -m compat.kill_loop --target klamm|kafka --rounds 20`.
 
-The exit status is 1 if a promise was broken; the broker's directory is then kept.
+Prints a table of the rounds and JSON totals. If a guarantee is violated, it exits with status 1 and keeps the broker's
+directory.
 """
 
 from __future__ import annotations

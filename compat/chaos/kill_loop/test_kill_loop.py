@@ -1,4 +1,6 @@
-"""The kill loop, short; and the proof that it can fail: each kind of broken promise is found, a cut log too."""
+"""Runs a few rounds of the kill loop, and tests that the checks detect each kind of violation, including a truncated
+log.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`python -m compat.partitions --target klamm|kafka --rounds 30`: a table of the rounds, times, totals as JSON.
+"""Partitions a cluster's network under load: `python -m compat.partitions --target klamm|kafka --rounds 30`.
 
-It needs root. The exit status is 1 if a promise was broken or something took too long; the nodes' directories are then
-kept.
+Needs root. Prints a table of the rounds, recovery times, and JSON totals. If a guarantee is violated or a time limit is
+exceeded, it exits with status 1 and keeps the nodes' directories.
 """
 
 from __future__ import annotations

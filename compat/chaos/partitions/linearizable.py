@@ -1,10 +1,10 @@
-"""Whether what clients saw of a topic's being created and deleted can have happened in one order, each change at one
-moment between its request and its answer.
+"""Checks that a history of topic creations and deletions is linearizable: that each operation can have taken effect at
+one instant between its request and its response.
 
-A topic is a register with two values. Creation succeeds if it is absent and fails if it is there, deletion the other
-way round; a look tells which it is. A request without an answer may have been carried out, at any later time. One that
-took long may have been carried out twice: a broker that loses its controller sends again what it has forwarded, and
-only the second answer reaches the client.
+A topic is a register with two values. Creation succeeds only if the topic is absent, deletion only if it exists, and a
+read returns the current value. A request without a response may have taken effect at any later time. A slow request may
+have taken effect twice, because a broker that loses its controller resends forwarded requests, and the client sees only
+the second response.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Nodes in network namespaces of their own, on one bridge, whose packets to each other can be lost.
+"""Puts each node in its own network namespace on a shared bridge, and drops packets between chosen nodes.
 
-A packet is lost by its sender's knowing a wrong hardware address for the receiver: it goes out and nobody takes it, in
-that direction only, without a word to the sender. A node has one address for clients and replicas and another one for
-its controller, so that either can be cut alone. Needs root, and nothing but `ip`.
+To drop packets, the sender is given a wrong MAC address for the receiver. The loss is silent and affects only that
+direction. A node has one IP address for clients and replicas and another for its controller, so either can be cut off
+alone. Needs root and the `ip` command.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The loop with partitions, short; and its parts: networks that lose what they should, histories without an order."""
+"""Runs a few rounds with network partitions, and tests the packet dropping and the linearizability check."""
 
 from __future__ import annotations
 

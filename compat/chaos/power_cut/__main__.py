@@ -1,7 +1,8 @@
-"""`python -m compat.power_cut [--target klamm|kafka] [--rounds 50]`: cuts of the power on XFS, a table and the totals.
+"""Simulates power cuts on XFS: `python -m compat.power_cut [--target klamm|kafka] [--rounds 50]`.
 
-Three of five rounds with a sync before every answer, the others with syncs in the background. Needs root, loop devices
-and xfsprogs. Exit status 1 when a promise was broken (the broker's files are kept then), 2 when something is missing.
+In three of five rounds the broker syncs before every response, and in the others only in the background. Needs root,
+loop devices and xfsprogs. Prints a table and totals. Exits with status 1 and keeps the broker's files if a guarantee is
+violated, and with status 2 if a requirement is missing.
 """
 
 from __future__ import annotations

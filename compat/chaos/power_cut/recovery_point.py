@@ -1,7 +1,7 @@
-"""The workload with syncs in the background only: what the recovery point vouches for must outlive every power cut.
+"""The workload with background syncs only: records below the recovery point must survive every power cut.
 
-A producer's records may be lost here, acknowledged as they are; those below the recovery point that the disk had after
-the cut may not, and nothing may ever be read that was not sent. Values name their record and carry a CRC.
+Acknowledged records may be lost here, unless they are below the recovery point that is on disk after the cut. A
+consumer must never read a record that was not sent, so each value identifies its record and has a CRC.
 """
 
 from __future__ import annotations

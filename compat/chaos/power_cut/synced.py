@@ -1,7 +1,7 @@
-"""The workload with `log.flush.interval.messages=1`: whatever was acknowledged must outlive every cut of the power.
+"""The workload with `log.flush.interval.messages=1`: everything acknowledged must survive every power cut.
 
-The kill loop, with cuts instead of kills: records of idempotent producers, committed offsets of two groups, and topics
-that are made all the time. Segments are small, so that cuts also meet rolls.
+This is the kill loop with power cuts instead of kills. It checks the records of idempotent producers, the committed
+offsets of two groups, and continuously created topics. Segments are small, so that some cuts hit a segment roll.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A few cuts, and the proof that they can fail: a broker that answers before it syncs loses what it promised."""
+"""Runs a few power cuts, and tests that the checks detect data loss when a broker responds before it syncs."""
 
 from __future__ import annotations
 

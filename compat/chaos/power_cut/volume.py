@@ -1,8 +1,7 @@
-"""An XFS file system in a file, whose power can be cut.
+"""An XFS file system in an image file, on which a power cut can be simulated without restarting the machine.
 
-`xfs_io -x -c shutdown` stops the file system where it is: what is in its log on the disk counts after the next mount,
-what was only in memory is gone, and every operation in between fails with EIO. As after a power cut, without a machine
-to restart.
+`xfs_io -x -c shutdown` stops the file system immediately, and every operation then fails with EIO. The next mount
+replays the journal on disk, and data that was only in memory is lost.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""`python -m compat.rolling_restart --target klamm|kafka --times 2`: a table of the restarts, totals as JSON.
+"""Restarts cluster nodes one by one under load: `python -m compat.rolling_restart --target klamm|kafka --times 2`.
 
-The exit status is 1 if an application got an error, a promise was broken or something took too long.
+Prints a table of the restarts and JSON totals. Exits with status 1 if an application gets an error, a guarantee is
+violated or a time limit is exceeded.
 """
 
 from __future__ import annotations

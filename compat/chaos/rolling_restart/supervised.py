@@ -1,4 +1,4 @@
-"""A cluster whose nodes are children of `klamm start --brokers`, as a user has them, and `klamm cluster restart`."""
+"""Runs a cluster as a user would, with `klamm start --brokers`, and restarts it with `klamm cluster restart`."""
 
 from __future__ import annotations
 

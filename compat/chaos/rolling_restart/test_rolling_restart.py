@@ -1,4 +1,4 @@
-"""Every node once, under the load of two libraries."""
+"""Restarts every node once, while two client libraries put load on the cluster."""
 
 from __future__ import annotations
 

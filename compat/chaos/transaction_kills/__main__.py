@@ -1,4 +1,7 @@
-"""`python -m compat.transaction_kills --rounds 100`: the exit status is 1 if an input is lost or processed twice."""
+"""Kills brokers and clients during transactions: `python -m compat.transaction_kills --rounds 100`.
+
+Exits with status 1 if an input is lost or processed twice.
+"""
 
 from __future__ import annotations
 

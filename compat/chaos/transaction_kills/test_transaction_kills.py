@@ -1,4 +1,6 @@
-"""The loop, short; and the proof that it finds lost, repeated and partial transactions."""
+"""Runs a few rounds of kills during transactions, and tests that the checks detect lost, duplicated and partial
+transactions.
+"""
 
 from __future__ import annotations
 

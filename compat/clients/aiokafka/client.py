@@ -1,4 +1,6 @@
-"""aiokafka as a `scenario.Client`; its objects live on an event loop of their own thread, as in a service."""
+"""Implements `scenario.Client` with aiokafka, whose objects run on an event loop in a separate thread, as
+in a service.
+"""
 
 from __future__ import annotations
 

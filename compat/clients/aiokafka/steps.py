@@ -1,6 +1,6 @@
-"""What aiokafka does against a broker, step by step; `compat.clients.scripted` holds the outcomes to real Kafka's.
+"""A script of aiokafka calls. `compat.clients.scripted` compares each step's outcome with that on real Kafka.
 
-No step expects anything itself: it tells what came of it, without names and times that differ from run to run.
+Steps make no assertions. Each reports its outcome, without the names and times that differ between runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""confluent-kafka (librdkafka) as a `compat.clients.scenario.Client`; any error that librdkafka reports is raised."""
+"""Implements `compat.clients.scenario.Client` with confluent-kafka. Every error that librdkafka reports is raised."""
 
 from __future__ import annotations
 

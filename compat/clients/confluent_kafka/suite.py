@@ -1,4 +1,4 @@
-"""confluent-kafka as suites of the kit: the shared scenario, and a script of its own."""
+"""Defines the kit's confluent-kafka suites: the shared scenario and the script in `steps.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every step of the script comes out as on real Kafka."""
+"""Tests that each step of the confluent-kafka script has the same outcome as on real Kafka."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Builds the client programs: Go programs and Node packages, into the cache directory.
+"""Builds the Go and Node client programs into the cache directory.
 
-A result is named after its sources: an unchanged program is built once. Building happens beside the place and ends with
-a rename, so that a cut-off build leaves nothing behind.
+A build's name is derived from its sources, so an unchanged program is built only once. Each build is made under a
+temporary name and then renamed, so an interrupted build leaves no partial result.
 """
 
 from __future__ import annotations

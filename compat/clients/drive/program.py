@@ -1,7 +1,8 @@
-"""A client program in another language, driven over its standard input and output, as a `scenario.Client`.
+"""Implements `scenario.Client` by driving a program in another language over its standard input and output.
 
-One JSON object a line: `{"id", "op", "args"}` in, `{"id", "result"}` or `{"id", "error"}` out; README.md lists the
-operations. Answers may come in any order. What decides pass or fail stands in `scenario.py`, never in a program.
+The protocol has one JSON object per line. A request is `{"id", "op", "args"}`, and its response is `{"id", "result"}`
+or `{"id", "error"}`. Responses may come in any order. README.md lists the operations. All assertions are in
+`scenario.py`, never in a program.
 """
 
 from __future__ import annotations

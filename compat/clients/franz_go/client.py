@@ -1,4 +1,4 @@
-"""franz-go as a `compat.clients.scenario.Client`."""
+"""Implements `compat.clients.scenario.Client` with franz-go."""
 
 from __future__ import annotations
 

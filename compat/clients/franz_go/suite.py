@@ -1,4 +1,4 @@
-"""franz-go as a suite of the kit: the shared scenario and kadm's calls."""
+"""Defines the kit's franz-go suite: the shared scenario and the calls of its admin client, kadm."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Kafka's Java clients as a `compat.clients.scenario.Client`: the objects live in a JVM (src/ScenarioClient.java).
+"""Implements `compat.clients.scenario.Client` with Kafka's Java clients, which run in a JVM (src/ScenarioClient.java).
 
-No retry logic of our own: what the library does is what is tested.
+The adapter adds no retries, so that the library's own behaviour is tested.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Java programs of this folder as child processes: compiled into the cache, spoken to in lines.
+"""Compiles this folder's Java programs into the cache, and runs them as child processes with a line-based protocol.
 
-One process serves many calls, because a JVM's start costs about as much as a whole test.
+One process serves many calls, because JVM startup takes about as long as a whole test.
 """
 
 from __future__ import annotations

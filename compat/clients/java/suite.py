@@ -1,4 +1,4 @@
-"""Kafka's own Java clients, the newest and 2.8.2, and command line tools as a suite of the kit."""
+"""Defines the kit's Java suite: Kafka's own clients (the newest and 2.8.2) and its command line tools."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""What the Java clients ask beyond the shared steps: static members, asynchronous commits, offsets by time, seeking."""
+"""Tests Java client features beyond the shared scenario: static members, asynchronous commits, offsets by time,
+seeking.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The tools that look at the cluster: API versions, log directories, ids, features, quorum, Kafka's own probe."""
+"""Tests Kafka's tools that inspect a cluster: API versions, log directories, ids, features, the quorum, Kafka's own
+probe.
+"""
 
 from __future__ import annotations
 

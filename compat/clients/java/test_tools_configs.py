@@ -1,4 +1,4 @@
-"""kafka-configs against the broker under test: what every topic and broker shows, and changes of it."""
+"""Tests describing and altering topic and broker configs with kafka-configs."""
 
 from __future__ import annotations
 

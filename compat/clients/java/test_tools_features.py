@@ -1,4 +1,7 @@
-"""kafka-features: levels shown, raised, lowered and disabled. Each test leaves the levels as it found them."""
+"""Tests describing, upgrading, downgrading and disabling features with kafka-features.
+
+Each test restores the levels.
+"""
 
 from __future__ import annotations
 

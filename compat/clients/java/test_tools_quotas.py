@@ -1,4 +1,4 @@
-"""kafka-configs for users, clients and addresses: quotas set, shown and removed."""
+"""Tests setting, describing and removing user, client and IP quotas with kafka-configs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kafka's command line tools by their main classes, many runs in one JVM (src/ToolRunner.java)."""
+"""Runs Kafka's command line tools by their main classes, many in one JVM (src/ToolRunner.java)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""kafka-python as a `scenario.Client`. No retry logic of our own: what the library does is what is tested."""
+"""Implements `scenario.Client` with kafka-python. It adds no retries, so that the library's own behaviour is tested."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""A pytest plugin that puts brokers of ours under kafka-python's own integration tests.
+"""A pytest plugin that runs kafka-python's own integration tests against brokers that this package starts.
 
-Those tests ask `test.integration.fixtures` for brokers; their source distribution has that module, but not the broker
-scripts and templates behind it. This plugin stands in for the module before it is imported; the tests and the rest of
-their fixtures run as they are. Brokers get the settings those tests were written for, and nothing that would ease them.
+Those tests get brokers from `test.integration.fixtures`. The source distribution has that module, but not the scripts
+and templates that it needs, so this plugin replaces the module before it is imported. The tests and their other
+fixtures run unchanged. Brokers get the settings that the tests were written for, and none that would make them easier
+to pass.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Run kafka-python's own integration tests against a target, and hold the result to the lists of this folder.
+"""Run kafka-python's own integration tests against a target, and check the results against this folder's lists.
 
-`python -m compat.kafka_python.integration --target klamm|kafka [-- pytest arguments]`
-The tests come from PyPI, never from this tree.
+    python -m compat.kafka_python.integration --target klamm|kafka [-- pytest arguments]
+
+The tests are downloaded from PyPI.
 """
 
 from __future__ import annotations

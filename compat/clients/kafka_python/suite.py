@@ -1,4 +1,4 @@
-"""kafka-python as suites of the kit: the shared scenario, and the library's own integration tests."""
+"""Defines the kit's kafka-python suites: the shared scenario and the library's own integration tests."""
 
 from __future__ import annotations
 

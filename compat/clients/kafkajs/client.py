@@ -1,4 +1,4 @@
-"""kafkajs as a `compat.clients.scenario.Client`."""
+"""Implements `compat.clients.scenario.Client` with kafkajs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""kafkajs as suites of the kit: the shared scenario, and a script of its own."""
+"""Defines the kit's kafkajs suites: the shared scenario and a kafkajs-specific script."""
 
 from __future__ import annotations
 

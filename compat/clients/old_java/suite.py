@@ -1,4 +1,6 @@
-"""Old Java clients as suites: a script for releases that Kafka 4 serves, and one for those from before KIP-896."""
+"""Defines the suites for old Java clients: one for releases that Kafka 4 supports, and one for those that KIP-896
+dropped.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Every step of the old Java clients comes out as on real Kafka: served from 2.1 on, partly or not at all before."""
+"""Tests that old Java clients have the same outcomes as on real Kafka.
+
+Clients before 2.1 work only partly or not at all.
+"""
 
 from __future__ import annotations
 

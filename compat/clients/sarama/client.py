@@ -1,4 +1,4 @@
-"""sarama as a `compat.clients.scenario.Client`."""
+"""Implements `compat.clients.scenario.Client` with sarama."""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""Sarama's own functional tests against a cluster of five brokers behind toxiproxy, held to the lists of this folder.
+"""Run sarama's own functional tests on five brokers behind toxiproxy, and check the results against this folder's
+lists.
 
-`python -m compat.sarama.functional --target klamm|kafka [--short] [--run REGEX] [--log FILE]`
-The tests and toxiproxy come from the Go module proxy, never from this tree, and run unchanged. They want brokers at
-127.0.0.1:29091 to 29095 and a program `docker` that stops and starts one: `surroundings.py` stands in for both.
+    python -m compat.sarama.functional --target klamm|kafka [--short] [--run REGEX] [--log FILE]
+
+The tests and toxiproxy are downloaded from the Go module proxy and run unchanged. The tests expect brokers at
+127.0.0.1:29091 to 29095, and a `docker` command that stops and starts them. `surroundings.py` provides both.
 """
 
 from __future__ import annotations

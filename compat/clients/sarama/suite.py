@@ -1,4 +1,4 @@
-"""Sarama as suites of the kit: the scenario in this folder, and sarama's own functional tests."""
+"""Defines the kit's sarama suites: this folder's scenario and sarama's own functional tests."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What sarama's functional tests find around the brokers: toxiproxy before each of them, and a program `docker`.
+"""The environment that sarama's functional tests expect: toxiproxy in front of each broker, and a fake `docker`
+command.
 
-Clients reach broker n through a proxy at 127.0.0.1:2909n, which is what the broker advertises; brokers reach each other
-directly, by a listener of their own. `docker compose stop kafka-n` and `start kafka-n` reach this process by a socket.
+Broker n advertises its proxy at 127.0.0.1:2909n to clients. Brokers reach each other directly, on a separate listener.
+`docker compose stop kafka-n` and `start kafka-n` are forwarded to this process over a socket.
 """
 
 from __future__ import annotations

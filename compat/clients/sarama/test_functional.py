@@ -1,4 +1,4 @@
-"""Sarama's own functional tests on a cluster of five: those that must pass and are quick. The rest: `functional.py`."""
+"""Runs the quick, allow-listed part of sarama's functional tests on five brokers. `functional.py` runs all of them."""
 
 from __future__ import annotations
 

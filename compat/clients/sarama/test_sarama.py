@@ -1,4 +1,4 @@
-"""sarama as a client of older Kafka releases: it uses the request versions of the release in its configuration."""
+"""Tests sarama when it is configured for an older Kafka release, and therefore sends older request versions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kafka's administration tools take the same steps on three klamm nodes and three real ones, with the same output.
+"""Runs Kafka's admin tools on a three-node klamm cluster, and compares their output with that for real Kafka.
 
-Begin with `stories.py`, which has the steps, and `run.py`, which compares them.
+Begin with `stories.py`, which has the steps, and `run.py`, which compares the output.
 """

@@ -1,4 +1,7 @@
-"""Run parts of the story and print what differs from what real Kafka said, or say what it says now (`--record`)."""
+"""Run Kafka's admin tools on a cluster, and print how their output differs from that recorded with real Kafka.
+
+`--record` updates the recording instead.
+"""
 
 from __future__ import annotations
 

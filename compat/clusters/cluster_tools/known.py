@@ -1,4 +1,4 @@
-"""Where klamm's tools' output is not that of real Kafka, and why that is so."""
+"""The known differences between the tools' output for klamm and for real Kafka, with their reasons."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The clusters that the stories are told of, and which parts of them are told of each.
+"""Defines the cluster layouts, and which parts of the scenario run on each.
 
-Later parts use what earlier ones have made. A part that takes two brokers down is not for nodes that are the quorum,
-too.
+Later parts use what earlier parts have created. A part that stops two brokers cannot run on combined broker and
+controller nodes, because the quorum would lose its majority.
 """
 
 from __future__ import annotations

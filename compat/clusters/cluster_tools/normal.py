@@ -1,6 +1,6 @@
-"""What a tool printed, without what belongs to one run: addresses, directories, ids that were drawn, offsets, times.
+"""Normalizes tool output by masking what differs between runs: addresses, directories, random ids, offsets and times.
 
-Whatever is not named here must be equal, in its order; columns may be as wide as their contents want.
+Everything else must be equal and in the same order. Column widths are ignored.
 """
 
 from __future__ import annotations

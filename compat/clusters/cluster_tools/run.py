@@ -1,4 +1,4 @@
-"""One play of the story on one kind of cluster, what real Kafka said to it, and what differs between two plays."""
+"""Runs the scenario on one cluster, stores and loads Kafka's recorded output, and compares two runs."""
 
 from __future__ import annotations
 

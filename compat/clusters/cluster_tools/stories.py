@@ -1,6 +1,6 @@
-"""What is told of a cluster of three brokers: topics, elections, reassignments, settings, features, directories.
+"""The scenario's parts for three brokers: topics, elections, reassignments, configs, features and log directories.
 
-Replicas are placed by hand wherever a tool shows them: Kafka draws its placements.
+Replicas are assigned explicitly wherever a tool shows them, because Kafka's placement is random.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""A cluster, the tools pointed at it, and what each step of a story printed: whatever kind of cluster it is.
+"""Runs Kafka's tools against a klamm or Kafka cluster, and collects the output of each scenario step.
 
-A step that has to wait for the cluster is run until its output says so; only its last run counts. So is one that only
-looks and does not see yet what real Kafka showed: the brokers that tools ask hear of a change one after the other.
+A step that waits for the cluster is repeated until its output shows the awaited state, and only the last attempt
+counts. A read-only step is also repeated while its output differs from Kafka's recording, because metadata changes
+reach the brokers at different times.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Three klamm nodes under Kafka's administration tools: each step prints what real Kafka printed (`recorded/`).
+"""Tests that Kafka's admin tools print the same for three klamm nodes as they did for real Kafka (`recorded/`).
 
-`python -m compat.cluster_tools LAYOUT --target kafka --record` asks real Kafka anew.
+`python -m compat.cluster_tools LAYOUT --target kafka --record` updates the recording.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the metadata log of one node tells of the quorum: its voter sets, and who elected the last leader."""
+"""Reads the voter sets, and the voters that elected the last leader, from a node's metadata log."""
 
 from __future__ import annotations
 

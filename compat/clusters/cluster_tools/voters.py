@@ -1,6 +1,6 @@
-"""What is told of a quorum whose voters change, and of one with static voters until its kraft.version is raised.
+"""The scenario's parts for the quorum: changing its voters, and upgrading kraft.version on a static quorum.
 
-Ids of controllers that are in play are hidden where chance decides which of them leads.
+Controller ids are masked where the output depends on which controller wins an election.
 """
 
 from __future__ import annotations

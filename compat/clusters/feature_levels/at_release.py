@@ -1,7 +1,8 @@
-"""One node of each kind at the levels of an older release, the same requests for both, and the records that they write.
+"""Sends the same requests to klamm and Kafka at an older release's feature levels, and collects the records that they
+write.
 
-Values of a single node (ids, epochs, ports, times) are replaced by variables. Everything else must be equal, including
-the versions of the records.
+Node-specific values (ids, epochs, ports, times) are replaced by variables. Everything else must be equal, including the
+record versions.
 """
 
 from __future__ import annotations

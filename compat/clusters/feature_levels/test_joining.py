@@ -1,6 +1,6 @@
-"""Brokers join clusters of the other kind: klamm and each release of Kafka 4, at the level of that release.
+"""Tests that klamm brokers can join clusters of each Kafka 4 release and vice versa, at that release's feature levels.
 
-Afterwards the other kind goes on with the data directory. A broker that is too old for the cluster is refused.
+Afterwards the other implementation takes over the data directory. A broker that is too old for the cluster is rejected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""At the levels of older releases, and on the way up and down, klamm writes the same records as the newest Kafka."""
+"""Tests that klamm writes the same records as the newest Kafka at older feature levels, and during upgrades and
+downgrades.
+"""
 
 from __future__ import annotations
 

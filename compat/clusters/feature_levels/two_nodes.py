@@ -1,6 +1,7 @@
-"""Clusters of a klamm node and a real one. The first is controller and broker, the second a broker.
+"""Builds a cluster of one klamm node and one Kafka node. The first node is controller and broker, the second only a
+broker.
 
-The real node is of any release of Kafka 4, and the cluster at the level of a release.
+The Kafka node can be any Kafka 4 release, and the cluster runs at the feature levels of a given release.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Nodes join a running cluster as they do for users: from a snapshot, and from other machines."""
+"""Tests of nodes that join a running cluster, from a metadata snapshot and from other machines."""

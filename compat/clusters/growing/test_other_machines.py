@@ -1,6 +1,6 @@
-"""Each node has a network namespace and a host name of its own, and listens on all interfaces.
+"""Tests a cluster in which each node has its own network namespace and host name, and listens on all interfaces.
 
-On one machine, a node that advertises localhost is reached by all others, so no other test notices that.
+Other tests would miss a node that wrongly advertises localhost, because all their nodes share that address.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Hands a klamm cluster to three Kafka nodes and back, under load from Java and librdkafka.
+"""Hands a klamm cluster over to three Kafka nodes and back, under load from Java and librdkafka clients.
 
     python -m compat.clusters.hand_over --nodes 3 --megabytes 2000 --partitions 500
     python -m compat.clusters.hand_over --kill command klamm kafka
 
-It ends with status 1, and keeps the files, if anything was lost, doubled or changed.
+If anything is lost, duplicated or changed, it exits with status 1 and keeps the files.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Runs `klamm cluster hand-over` to its end as an operator would, and kills processes at its steps."""
+"""Runs `klamm cluster hand-over` to completion as an operator would, and can kill processes at each step."""
 
 from __future__ import annotations
 

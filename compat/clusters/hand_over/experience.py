@@ -1,4 +1,4 @@
-"""What applications notice: their errors, and how long they stand still."""
+"""Tracks the impact of a hand-over on applications: their errors, and how long they stall."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A small cluster that goes from engine to engine, by klamm's commands alone."""
+"""A small cluster that is handed over between klamm and Kafka using only klamm's commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The processes of one side of a hand-over: those of `klamm start`, or those that the command has started."""
+"""Manages the node processes on each side of a hand-over, whether `klamm start` or the hand-over command
+started them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hands a klamm cluster to Kafka and back under load, restarts whoever is left, and compares."""
+"""Hands a klamm cluster over to Kafka and back under load, restarts the remaining nodes, and compares the data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the cluster has before the hand-over and must keep: records at rest, offsets, ACLs, users, quotas, settings."""
+"""Creates and checks the data that must survive a hand-over: records, offsets, ACLs, users, quotas and configs."""
 
 from __future__ import annotations
 

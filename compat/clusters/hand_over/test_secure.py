@@ -1,4 +1,4 @@
-"""A cluster of `--secure` goes to Kafka and back without further options, and is as protected as before."""
+"""Tests that a `--secure` cluster is handed over to Kafka and back without extra options, and stays protected."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What klamm's own settings have caused stays so after a hand-over: retention, directories, racks, replicas."""
+"""Tests that a hand-over preserves the effects of klamm's settings: retention, log directories, racks and replicas."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The clients of a hand-over that run on threads: librdkafka's, an administrator, and users of the registry."""
+"""The hand-over's clients that run on threads: librdkafka clients, an admin client and Schema Registry clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""A klamm broker and a real one that take turns as the leader of all partitions and coordinator of all clients."""
+"""A klamm broker and a Kafka broker that alternate as the leader of all partitions and the coordinator of
+all clients.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""A controller of the other kind joins a quorum late, with a snapshot, votes, and takes over when the first one leaves.
+"""Tests that a klamm controller can join a Kafka quorum from a snapshot, vote and take over as leader, and vice versa.
 
-What one kind has written (snapshots, records, voter sets) the other one reads and goes on with.
+Each implementation must continue from the snapshots, records and voter sets that the other has written.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""A consumer with a rack reads from the follower in it, goes to the leader when that is away, and comes back."""
+"""Tests that a consumer fetches from the follower in its rack, uses the leader while that follower is down, and
+switches back.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the `klamm` command in this process, which takes milliseconds instead of a start of Python."""
+"""Runs the `klamm` command in this process, which avoids the time for interpreter startup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the commands cannot do themselves: transactions, and members of consumer, share and streams groups."""
+"""Helpers for what klamm's commands cannot do: write transactions, and join consumer, share and streams groups."""
 
 from __future__ import annotations
 

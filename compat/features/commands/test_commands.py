@@ -1,4 +1,6 @@
-"""Kafka still gives the output of the transcript. tests/cli/test_commands.py checks the same for klamm."""
+"""Tests that the commands still print `transcript.txt` with Kafka. tests/cli/test_commands.py does the same
+with klamm.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each timer ends with `advance` on klamm as it does with real time on Kafka. `-s` prints the outcomes."""
+"""Tests that `advance` on klamm expires each timer as real time does on Kafka. `-s` prints the outcomes."""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,4 +1,5 @@
-"""`reset` and `restore` under producers that never pause, with one retriable error for each producer after each.
+"""Tests `reset` and `restore` while producers send continuously. After each call, every producer gets one retriable
+error.
 
 KLAMM_RESETS is the number of rounds of the soak test (default: 100).
 """

@@ -1,4 +1,4 @@
-"""The check of earlier releases notices a break, a stale exception, an empty run and a missing commit."""
+"""Tests that the earlier-releases check detects a regression, a stale exception, an empty run and a missing commit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""These tests use no container engine but one that they have started."""
+"""Keeps these tests from using any container engine that they have not started themselves."""
 
 import pytest
 

@@ -1,4 +1,6 @@
-"""The same tests on klamm and on Apache Kafka: what `Cluster` offers works alike on both."""
+"""Runs the same tests with klamm and with Apache Kafka as the engine, to check that `Cluster` behaves the
+same on both.
+"""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""What only Kafka as the engine has: releases, its log, and a JVM that can end."""
+"""Tests what is specific to the Kafka engine: choosing a release, Kafka's log output, and a JVM that exits."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Whole suites, unchanged, with both engines. With `-s` it prints what passed, what was skipped, and the times."""
+"""Runs whole test suites unchanged on both engines. `-s` prints the passed and skipped tests and the times."""
 
 import os
 import subprocess

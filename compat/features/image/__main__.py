@@ -1,4 +1,7 @@
-"""`make image`: build the image and try it, with Docker or podman. Only the standard library is needed."""
+"""Implements `make image`, which builds and smoke-tests the image with Docker or podman.
+
+Needs only the standard library.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The base of the image from Debian's packages, for machines that reach them and no container registry."""
+"""Builds the base image from Debian packages, for machines that cannot reach a container registry."""
 
 from __future__ import annotations
 

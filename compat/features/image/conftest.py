@@ -1,4 +1,4 @@
-"""The image, and the environment of programs that start containers from it."""
+"""Fixtures for the image, and for the environment of programs that start containers from it."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A container engine for the image: Docker, or podman, which needs no service that runs already.
+"""Finds and runs a container engine: Docker, or podman, which needs no running daemon.
 
-`Engine.run` runs a command of the engine. `Engine.service()` is for programs that use Docker's API, such as
-testcontainers. Only the standard library is needed, so `make image` works without an environment.
+`Engine.run` runs an engine command. `Engine.service()` is for programs that use Docker's API, such as testcontainers.
+Only the standard library is needed, so `make image` works without a virtual environment.
 """
 
 from __future__ import annotations

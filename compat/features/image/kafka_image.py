@@ -1,4 +1,4 @@
-"""An image with the layout of apache/kafka, from its jars and the Java of a machine that reaches no registry."""
+"""Builds an image like apache/kafka from Kafka's jars and the local Java, for machines that cannot reach a registry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Kafka module of testcontainers with the image of klamm: prints each record that is read after a restart."""
+"""Runs klamm's image with the Kafka module of testcontainers, restarts it, and prints each record that it reads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""What people set on the images of Apache, Confluent and Bitnami has its effect, and the container behaves well."""
+"""Tests that the settings of the Apache, Confluent and Bitnami images work on klamm's image, and how its container
+behaves.
+"""
 
 from __future__ import annotations
 

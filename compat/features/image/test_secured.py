@@ -1,4 +1,7 @@
-"""Compose files with TLS and SASL in the forms of other images: one client is served, and one is refused."""
+"""Tests compose files that configure TLS and SASL as for other Kafka images.
+
+One client is accepted and one is rejected.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""klamm's versions of Kafka's command line tools beside Kafka's own, on the same broker."""
+"""Compares klamm's versions of Kafka's command line tools with the originals, on the same broker."""

@@ -1,6 +1,7 @@
-"""ACLs, users, quotas, offsets and tokens with Kafka's tools and with klamm's: the same output, status and message.
+"""Tests that klamm's and Kafka's tools give the same output, exit status and errors for ACLs, users, quotas, offsets
+and tokens.
 
-Each kind gets names of its own. The order of lines is not compared: Kafka's is that of its hash maps.
+Each set of tools uses its own resource names. Line order is ignored, because Kafka's depends on its hash maps.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The same commands with Kafka's tools and with klamm's: the same output and exit status.
+"""Tests that klamm's and Kafka's tools give the same output and exit status for the same commands.
 
-Each kind gets a topic of its own, whose name and id are replaced before the comparison.
+Each set of tools uses its own topic, whose name and id are masked before the comparison.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The archives with Python, and the packages of clients/ as their users get them."""
+"""Tests of the archives that bundle Python, and of the packages in clients/, installed as users install them."""

@@ -1,4 +1,6 @@
-"""Each archive runs: natively, under qemu or under wine. That for macOS cannot, so its files are only examined."""
+"""Tests that each archive runs: natively, under qemu or under wine. macOS archives cannot run here and are only
+inspected.
+"""
 
 import json
 import re

@@ -1,4 +1,6 @@
-"""The module of clients/go in a project of its own, with the unpacked archive on PATH. `-s` shows the figures."""
+"""Tests the Go module in clients/go from a separate project, with the unpacked archive on PATH. `-s` prints
+measurements.
+"""
 
 import json
 import os

@@ -1,4 +1,7 @@
-"""The package of clients/node in a project of its own, from its tarballs and without Python. `-s` shows the figures."""
+"""Tests the package in clients/node from a separate project, installed from tarballs without Python.
+
+`-s` prints measurements.
+"""
 
 import json
 import os

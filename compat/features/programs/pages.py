@@ -1,4 +1,4 @@
-"""Extracts the examples of a page, and runs them in namespaces of their own for network and processes."""
+"""Extracts the examples from a documentation page, and runs them in separate network and PID namespaces."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The examples of the README and the manual run as they are: the ```sh blocks of a page in order, and its Python.
+"""Runs the examples of the README and the manual unchanged: each page's ```sh blocks in order, and its Python blocks.
 
-A page has namespaces of its own for network and processes, so its commands can use the default ports, and leave
-nothing behind. `klamm start` and `klamm proxy --listen` stay in the background, as in another terminal, until the next
-one replaces them.
+Each page has its own network and PID namespaces, so its commands can use the default ports and leave no processes
+behind. `klamm start` and `klamm proxy --listen` keep running in the background, as in another terminal, until the next
+such command replaces them.
 """
 
 from __future__ import annotations

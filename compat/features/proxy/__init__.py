@@ -1,4 +1,4 @@
-"""Sessions of real clients, which `klamm proxy` has recorded with real Kafka, are replayed on both brokers.
+"""Replays client sessions on klamm and on Kafka. `klamm proxy` recorded them between real clients and real Kafka.
 
-Begin with `test_sessions.py`; `record.py` records them again.
+Begin with `test_sessions.py`. `record.py` updates the recordings.
 """

@@ -1,6 +1,7 @@
-"""What the proxy costs: `python -m compat.proxy.overhead [SECONDS] [ROUNDS]`, klamm directly and through the proxy.
+"""Measures the proxy's overhead: `python -m compat.proxy.overhead [SECONDS] [ROUNDS]`.
 
-Rounds are interleaved, direct and through, with `--show none`; the proxy shares the machine with broker and load.
+Rounds alternate between connecting to klamm directly and through the proxy, which runs with `--show none`. The proxy,
+the broker and the load share one machine.
 """
 
 from __future__ import annotations

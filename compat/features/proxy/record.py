@@ -1,6 +1,6 @@
-"""Record the sessions again: `python -m compat.proxy.record` runs Kafka's own tools against real Kafka.
+"""`python -m compat.proxy.record` records the sessions again, by running Kafka's tools against real Kafka.
 
-Each session is a function; what it leaves is `sessions/NAME.trace`.
+Each session is a function, and its recording is written to `sessions/NAME.trace`.
 """
 
 from __future__ import annotations

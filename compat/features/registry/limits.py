@@ -1,6 +1,7 @@
-"""`python -m compat.features.registry.limits`: values at and past the limits of docs/reference/values.md, on Linux.
+"""`python -m compat.features.registry.limits` tries values at and beyond the limits in docs/reference/values.md. Linux
+only.
 
-Each case has a new broker with at most 1 GiB of data. While it works, a Kafka client sends ApiVersions every 2 ms.
+Each case gets a new broker with at most 1 GiB of data. Meanwhile a Kafka client sends ApiVersions every 2 ms.
 """
 
 from __future__ import annotations

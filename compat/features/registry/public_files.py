@@ -1,7 +1,8 @@
-"""`python -m compat.features.registry.public_files ROOT...`: all .proto and .avsc files below these import roots.
+"""`python -m compat.features.registry.public_files ROOT...` tests all .proto and .avsc files under these import roots.
 
-Each is registered with its references and filled with a value. The value goes to the REST API in the standard JSON of
-its library, is shown by the console, and is sent again from both. Every time the bytes must be those of the library.
+Each schema is registered with its references, and a value is generated for it. The value is sent to the REST API in its
+library's standard JSON and displayed by the console, and both JSON forms are then sent again. The stored bytes must
+always equal the library's encoding.
 """
 
 from __future__ import annotations

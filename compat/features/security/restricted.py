@@ -1,4 +1,6 @@
-"""The rows of `restrictions.py` as the listeners of two brokers: one for settings without a prefix, one for others."""
+"""Turns the rows of `restrictions.py` into listeners on two brokers: one for unprefixed settings, and one
+for the rest.
+"""
 
 from __future__ import annotations
 

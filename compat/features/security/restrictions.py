@@ -1,4 +1,4 @@
-"""What Kafka 4.4 does with each security setting in each of its forms, and with odd certificates and tokens.
+"""A table of how Kafka 4.4 handles each form of each security setting, and unusual certificates and tokens.
 
 @DIR@ stands for the folder of `Credentials`.
 """

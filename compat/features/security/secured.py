@@ -1,4 +1,4 @@
-"""klamm and real Kafka with the same protected listener, users and certificates."""
+"""Starts klamm and real Kafka with the same secured listener, users and certificates."""
 
 from __future__ import annotations
 

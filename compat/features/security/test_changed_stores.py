@@ -1,4 +1,6 @@
-"""klamm and Kafka accept and refuse the same changes of the stores of a listener, and keep them after a restart."""
+"""Tests that klamm and Kafka accept and reject the same keystore and truststore changes, and keep them across a
+restart.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Clients of five languages with every kind of protection, right and wrong credentials: klamm and Kafka agree."""
+"""Tests that klamm and Kafka treat valid and invalid credentials alike, for each security mode and clients in five
+languages.
+"""
 
 from __future__ import annotations
 

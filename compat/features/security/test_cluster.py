@@ -1,6 +1,6 @@
-"""Three nodes whose listeners all ask for TLS and a password: nothing is lost when they are killed.
+"""Tests that no records are lost when the nodes of a cluster with TLS and password authentication are killed.
 
-The nodes are klamm's, or one of them is real Kafka.
+All three nodes are klamm, or one of them is real Kafka.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The main paths on a real file system that ignores case and has no permissions. Mounting it needs root."""
+"""Runs `test_main_paths.py` on exFAT, which ignores case and has no permissions. Mounting it needs root."""
 
 import subprocess
 import sys

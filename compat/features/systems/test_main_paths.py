@@ -1,4 +1,7 @@
-"""What a developer does on a laptop, with the installed `klamm` command and confluent-kafka. It runs on any system."""
+"""Tests a developer's typical tasks with the installed `klamm` command and confluent-kafka.
+
+Runs on any operating system.
+"""
 
 import json
 import os

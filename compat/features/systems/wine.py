@@ -1,6 +1,6 @@
-"""CPython for Windows under wine. Needs Debian's wine and micromamba, and takes 1.5 GB in the cache.
+"""Sets up CPython for Windows under wine. Needs Debian's wine, micromamba, and 1.5 GB in the cache.
 
-python -m compat.features.systems.wine    # sets it up with klamm's wheel, and prints a script that runs that Python
+python -m compat.features.systems.wine    # installs klamm's wheel too, and prints a script that runs that Python
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""`python wine_process.py wine PROGRAM ARGUMENTS...` runs a program for Windows like one for Linux.
+"""`python wine_process.py wine PROGRAM ARGUMENTS...` makes a Windows program behave like a Linux child process.
 
-SIGTERM reaches it as Ctrl-C, and it is killed with this process. Its standard streams are pipes, as Python does not
-start under wine 8 with a file of Linux there.
+SIGTERM is forwarded as Ctrl-C, and the program is killed with this process. Its standard streams are pipes, because
+under wine 8 Python does not start if they are Linux files.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
-"""The same raw-protocol steps on two brokers, and a comparison of every answer.
+"""Differential tests: sends the same raw requests to two brokers and compares every response.
 
-A case (`cases/`) is a function that sends requests through a `Run`; each answer is brought into a normal form by the
-rules of `klamm.proxy.normalize` and must then be equal on both brokers, unless `known.py` lists the difference with its
-reason.
+A case (`cases/`) is a function that sends requests through a `Run`. Each response is normalized by
+`klamm.proxy.normalize` and must then be equal on both brokers, unless `known.py` lists the difference with a reason.
 """

@@ -1,7 +1,7 @@
-"""The score card: how many answers were equal, explained or neither, by API and version, and by case.
+"""The score card counts equal, explained and unexplained responses, by API version and by case.
 
-One answer counts once: unexplained when any of its differences is, else explained when it has any. As JSON it is
-the source of the pages in docs/; nothing in it depends on the time or the machine.
+Each response counts once: as unexplained if any of its differences is unexplained, and otherwise as explained if it has
+a difference. The pages in docs/ are generated from the card's JSON, which does not depend on the time or the machine.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Where the steps of a case differ between two brokers.
+"""Finds the differences between two brokers' responses in a case.
 
-A path names the place inside an answer: `.topics[0].errorCode`; a step that only one broker took differs as a whole.
+A path such as `.topics[0].errorCode` locates a difference in a response. A step that ran on only one broker differs as
+a whole.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""The brokers for the whole session, and the score card at its end.
+"""Starts the brokers for the pytest session, and prints the score card at its end.
 
-klamm is compared with the recorded responses of Kafka; with `--soak` with Kafka itself. `--pair LEFT,RIGHT` names two
-running brokers (kafka,kafka shows that a broker repeats what the normal form leaves). `--card FILE` writes the score.
+klamm is compared with Kafka's recorded responses, or with a running Kafka if `--soak` is given. `--pair LEFT,RIGHT`
+selects two live brokers; `kafka,kafka` checks that normalized responses are repeatable. `--card FILE` writes the score
+card.
 """
 
 from __future__ import annotations

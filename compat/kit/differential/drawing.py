@@ -1,8 +1,7 @@
-"""Random requests that are well formed, made from a message's schema by a list of draws.
+"""Generates random but well-formed requests from a message's schema and a list of random numbers, the draws.
 
-The draws are numbers, so that the same request can be made on two brokers, each with ids of its own, and made again in
-a smaller form: zeros mean the simplest value everywhere. Requests that would wait, or that Kafka never answers, are
-left out.
+The same draws give the equivalent request for two brokers that have different ids. They also allow shrinking, because
+zero always selects the simplest value. Requests that would wait, or that Kafka never answers, are not generated.
 """
 
 from __future__ import annotations

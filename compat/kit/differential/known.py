@@ -1,7 +1,7 @@
-"""The intended differences between klamm and Kafka, each with a number and its reason.
+"""The intended differences between klamm and Kafka, each with a number and a reason.
 
-`compat/kit/pages.py` generates `docs/reference/differences.md` from this list. The run fails if no case shows the
-places of an entry any more: remove it then.
+`compat/kit/pages.py` generates `docs/reference/differences.md` from this list. The run fails if an entry no longer
+matches any case, so that stale entries get removed.
 """
 
 from __future__ import annotations

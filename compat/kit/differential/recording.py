@@ -1,4 +1,4 @@
-"""Kafka's responses in all cases, recorded, so that klamm can be compared with them without Java.
+"""Records Kafka's responses for all cases, so that klamm can be compared with them without Java.
 
 python -m compat.differential.recording              # record the cases that are new or changed
 python -m compat.differential.recording 'fetch.*'    # record these again

@@ -1,8 +1,8 @@
-"""One case on one broker: the connection, the steps it took, and what a case needs before it can ask.
+"""Runs one case on one broker: manages the connection, records the steps, and provides setup helpers.
 
-A step is recorded with the normal form of its answer, or with how the connection ended. What a case sets up is not
-recorded: it must succeed. A `Plan` says which versions are asked; what both brokers do not serve is not asked at all.
-With a server that the kit did not start, requests pass `compat.kit.guard`, and a step that it refuses is `Skipped`.
+A step records the normalized response, or how the connection was closed. Setup requests are not recorded and must
+succeed. A `Plan` selects the API versions, from those that both brokers support. If the kit did not start the server,
+requests go through `compat.kit.guard`, and a step that the guard rejects is `Skipped`.
 """
 
 from __future__ import annotations

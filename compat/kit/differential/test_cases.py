@@ -1,4 +1,4 @@
-"""Every case on both brokers: what differs must be known."""
+"""Runs every case on both brokers. Each difference must be listed in `known.py`."""
 
 from __future__ import annotations
 

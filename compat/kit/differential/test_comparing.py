@@ -1,4 +1,4 @@
-"""The comparison finds planted differences, and nothing where only variables differ. No broker is needed."""
+"""Tests that the comparison detects injected differences, and ignores broker-specific values. No broker is needed."""
 
 from __future__ import annotations
 

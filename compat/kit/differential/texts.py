@@ -1,6 +1,6 @@
-"""Compares the words of error messages, apart from behaviour: only where both servers send a message.
+"""Compares the texts of error messages, separately from behaviour, where both servers send a message.
 
-A message that only one of them sends is a difference of the responses (`comparing.py`).
+If only one server sends a message, `comparing.py` reports that as a difference between the responses.
 """
 
 from __future__ import annotations

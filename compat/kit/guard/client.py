@@ -1,4 +1,7 @@
-"""The client of a server that the kit did not start: the guard checks each request, which goes to the right broker."""
+"""The client for a server that the kit did not start.
+
+It has the guard check each request, and routes it to the right broker.
+"""
 
 from __future__ import annotations
 

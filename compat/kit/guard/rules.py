@@ -1,6 +1,6 @@
-"""Which requests may go to a server that the kit did not start. An API without a rule is refused.
+"""Decides which requests may be sent to a server that the kit did not start. An API without a rule is rejected.
 
-`validate_only` and invalid names make no request harmless: the server under test may be one that ignores them.
+`validate_only` or an invalid name does not make a request safe, because the server under test may ignore both.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The kit with a server that has an owner: it gives a score, and leaves the state as it was."""
+"""Tests that the kit scores a server that holds someone else's data, and leaves that data unchanged."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""A server that is neither klamm nor Kafka, for the kit to try."""
+"""Runs the kit against franz-go's kfake, as an example of a server that is neither klamm nor Kafka."""

@@ -1,4 +1,4 @@
-"""kfake as a process on a port of its own; the kit meets it as an address, like any server that it did not start."""
+"""Runs kfake as a child process. The kit gets only its address, as for any server that it did not start."""
 
 from __future__ import annotations
 

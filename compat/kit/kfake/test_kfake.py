@@ -1,4 +1,4 @@
-"""The kit on a server that it knows nothing about: it runs to its end, and what it finds makes sense."""
+"""Tests that the kit runs to completion on an unknown server, and that its findings are plausible."""
 
 from __future__ import annotations
 

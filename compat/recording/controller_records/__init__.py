@@ -1,4 +1,4 @@
-"""This program records what a real controller decides: its responses, and the records in its metadata log.
+"""Records a real Kafka controller's decisions: its responses, and the records that it appends to the metadata log.
 
-Begin with `recorder.py`; `stories.py` has the requests.
+Begin with `recorder.py`. `stories.py` has the requests.
 """

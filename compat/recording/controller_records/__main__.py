@@ -1,4 +1,4 @@
-"""Ask real Kafka again: `python -m compat.controller_records` writes tests/data/controller_records/ anew."""
+"""`python -m compat.controller_records` regenerates tests/data/controller_records/ with real Kafka."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""What else a controller is asked: quotas, levels of features, registrations of controllers, configs, deletions."""
+"""The scenario for other controller operations: quotas, feature levels, controller registrations, configs and
+deletions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where Kafka's own placer puts replicas: the class of the controller alone, with a seeded random number generator."""
+"""Records replica placements by running Kafka's placer class alone, with a seeded random number generator."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""A story drawn from a seed: brokers come and go, topics are made, moved and lost, in whatever order."""
+"""A seeded random scenario in which brokers join and leave, and topics are created, reassigned and lost, in
+any order.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The life of three real brokers beside a real controller: what their own requests make it write.
+"""Records what a real controller writes as three real brokers go through their life cycle.
 
-Brokers 1 and 2 have one log directory, broker 3 has two. Nobody sees what they ask of the controller; the records tell.
+Brokers 1 and 2 have one log directory, and broker 3 has two. Their requests are not captured, only the resulting
+records.
 """
 
 from __future__ import annotations

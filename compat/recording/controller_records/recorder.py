@@ -1,7 +1,7 @@
-"""A real controller without brokers: the brokers are played, so that every request that it gets is known.
+"""Runs a real controller with simulated brokers, so that every request to it is known.
 
-Each step is noted with the request, the answer, and the records that were appended since the step before. Played
-brokers send heartbeats in the background, which change nothing, until they fall silent.
+Each step records the request, the response, and the records appended since the previous step. The simulated brokers
+send background heartbeats, which change no state, until a scenario silences them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""What the controller is asked about brokers and partitions. A story is deterministic but for the ids of topics.
+"""Scenarios of controller requests about brokers and partitions. They are deterministic except for topic ids.
 
-Brokers 1 to 4 have one directory, broker 5 has two. Each function goes on where the one before it stopped.
+Brokers 1 to 4 have one directory, and broker 5 has two. Each function continues from the state that the previous one
+left.
 """
 
 from __future__ import annotations

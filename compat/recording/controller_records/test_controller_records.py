@@ -1,4 +1,6 @@
-"""Real Kafka still decides what tests/data/controller_records says; the unit tests hold our controller to that."""
+"""Tests that real Kafka still matches tests/data/controller_records, with which the unit tests compare klamm's
+controller.
+"""
 
 from __future__ import annotations
 

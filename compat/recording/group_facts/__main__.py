@@ -1,4 +1,4 @@
-"""Writes tests/data/groups/*.jsonl.gz but kafka.jsonl.gz: python -m compat.group_facts."""
+"""`python -m compat.group_facts` writes tests/data/groups/*.jsonl.gz, except kafka.jsonl.gz."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""This program follows a new release of Kafka: it records the facts, shows what changed, and writes them into klamm.
+"""Updates klamm to a new Kafka release: records its protocol and settings, shows the changes, and applies them.
 
 Begin with `__main__.py`, which has the steps.
 """

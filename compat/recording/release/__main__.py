@@ -1,4 +1,4 @@
-"""`python -m compat.release VERSION [STEP]`: follow a release of Kafka in four steps, or take one of them."""
+"""`python -m compat.release VERSION [STEP]` updates klamm to a Kafka release in four steps, or runs one step."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The corpus of a release of Kafka: a folder with the layout of tests/data (tests/data/README.md).
+"""Reads and writes a corpus: the data recorded from one Kafka release, in the layout of tests/data
+(tests/data/README.md).
 
-Tables have a row per line there, and bytes are compressed.
+Tables are stored with one row per line, and binary data is compressed.
 """
 
 from __future__ import annotations

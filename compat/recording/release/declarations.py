@@ -1,4 +1,4 @@
-"""Messages of Kafka's schemas as declarations in the language of klamm/kproto/schema.py."""
+"""Converts Kafka's message schemas into declarations in the syntax of klamm/kproto/schema.py."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Step 2: one page with the differences between two releases: tables first, then texts of errors and log lines."""
+"""Step 2: write a page with the differences between two releases, first in tables, then in error and log messages."""
 
 from __future__ import annotations
 

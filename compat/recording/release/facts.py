@@ -1,4 +1,7 @@
-"""The tables of a corpus as facts: a path such as ("FetchRequest", "Topics", "Partitions") and a few words."""
+"""Flattens a corpus's tables into facts.
+
+A fact is a path, such as ("FetchRequest", "Topics", "Partitions"), and a short description.
+"""
 
 from __future__ import annotations
 

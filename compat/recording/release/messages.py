@@ -1,6 +1,6 @@
-"""Writes the messages of a release into klamm/kproto: new ones whole, of others the lines whose meaning changed.
+"""Writes a release's messages into klamm/kproto. In existing messages, only lines whose meaning changed are rewritten.
 
-Docstrings and `encoded` are written by hand and stay. A renamed field keeps its former names in `formerly`.
+Docstrings and `encoded` are maintained by hand and are preserved. A renamed field keeps its old names in `formerly`.
 """
 
 from __future__ import annotations

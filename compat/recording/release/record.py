@@ -1,6 +1,6 @@
-"""Step 1: write the corpus of a release with Kafka's own classes (`src/`).
+"""Step 1: record a release's corpus with Kafka's own classes (`src/`).
 
-The programs must still write the corpus of the present release; only then can those of another be compared with it.
+The programs must first reproduce the corpus of the current release. Otherwise the two corpora could not be compared.
 """
 
 from __future__ import annotations

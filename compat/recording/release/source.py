@@ -1,4 +1,4 @@
-"""Python files that are changed line by line, so that what people wrote in them stays as it is."""
+"""Edits Python files line by line, so that their hand-written parts are preserved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The sentences in the classes of Kafka: texts of errors and log lines, read from constant pools."""
+"""Extracts error and log messages from the constant pools of Kafka's class files."""
 
 from __future__ import annotations
 

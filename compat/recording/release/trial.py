@@ -1,7 +1,7 @@
-"""Step 4: what is still different. First the tests that hold klamm's tables to the corpus, then the cases of the kit.
+"""Step 4: report what still differs. Runs the tests that compare klamm's tables with the corpus, then the kit's cases.
 
-A difference from the new release counts only if klamm differs from the older one, too: otherwise klamm behaves as the
-older release, and the page of `diff` has the reason.
+A difference from the new release counts only if klamm also differs from the older release. Otherwise klamm just behaves
+like the older release, and the page from step 2 shows why.
 """
 
 from __future__ import annotations

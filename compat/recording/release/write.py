@@ -1,6 +1,6 @@
-"""Step 3: write the facts of a recorded release into the tree, and list what is left to people.
+"""Step 3: write a recorded release into the source tree, and list the remaining manual work.
 
-On a tree that has the release already, nothing changes.
+Nothing changes if the tree is already at that release.
 """
 
 from __future__ import annotations

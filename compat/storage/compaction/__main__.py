@@ -1,6 +1,7 @@
-"""`python -m compat.compaction --records 100000`: what each round was given and left, and klamm's time to Kafka's.
+"""Compares klamm's log compaction with Kafka's: `python -m compat.compaction --records 100000`.
 
-Exit status 1 when klamm left something else than Kafka; the directories are then kept.
+Prints each round's input and result, and klamm's time relative to Kafka's. If the results differ, it exits with status
+1 and keeps the directories.
 """
 
 from __future__ import annotations

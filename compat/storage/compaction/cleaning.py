@@ -1,4 +1,4 @@
-"""The same directory cleaned by either side, with what it took."""
+"""Compacts a directory with Kafka's or klamm's log cleaner, and measures the cost."""
 
 from __future__ import annotations
 

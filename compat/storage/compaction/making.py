@@ -1,7 +1,7 @@
-"""The input: a compacted topic as real Kafka or klamm writes it, with everything that Kafka's cleaner has a rule for.
+"""Writes the input with Kafka or klamm: a compacted topic that exercises every rule of Kafka's log cleaner.
 
-Idempotent producers of every codec, transactions that commit, abort, and one that never ends, tombstones, keys short
-and long, several segments. Kafka's own cleaner is kept from running by its back-off.
+It has idempotent producers with every codec, committed, aborted and open transactions, tombstones, short and long keys,
+and several segments. A long backoff keeps Kafka's cleaner from running meanwhile.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is in a partition's directory, batch by batch and file by file, and how two of them differ."""
+"""Reads the batches and files of a partition directory, and compares two such directories."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The whole comparison: write, clean on both sides, compare; write more, wait for the horizons, and all again.
+"""Runs the comparison in rounds: write, compact with both cleaners, compare, and wait for the delete horizons to pass.
 
-What the first round gives a delete horizon goes in the second; markers whose transactions went in the first get theirs
-in the second and go in the third.
+Records that get a delete horizon in round 1 are removed in round 2. Markers whose transactions were removed in round 1
+get their horizon in round 2, and are removed in round 3.
 """
 
 from __future__ import annotations

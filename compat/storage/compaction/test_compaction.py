@@ -1,4 +1,4 @@
-"""The comparison, short; and the proof that it can fail: what another cleaner would have left is found."""
+"""Runs a short compaction comparison, and tests that it detects a different result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""A running node compacts: a topic whose policy changes live, the group's offsets, with settings that change live."""
+"""Tests compaction on a running node: of a topic whose cleanup policy changes, and of group offsets, with dynamic
+configs.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""`python -m compat.damage --copies 500 --seed 1`: damaged logs on both sides, as a table. Needs Java 17 and Maven.
+"""Compares how klamm and Kafka recover damaged logs: `python -m compat.damage --copies 500 --seed 1`.
 
-The exit status is 1 if a difference has no reason.
+Needs Java 17 and Maven. Prints a table, and exits with status 1 if a difference is unexplained.
 """
 
 from __future__ import annotations

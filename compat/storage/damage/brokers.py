@@ -1,6 +1,6 @@
-"""The copies as partitions of a running broker: one start recovers them all, then it is asked, then it is stopped.
+"""Loads the damaged copies as partitions of a broker, which recovers them at startup, is queried, and is stopped.
 
-Copies that either side refuses are left out: with Kafka one of them keeps the whole broker from starting.
+Copies that klamm or Kafka rejects are left out, because one such copy prevents Kafka from starting.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What klamm and Kafka made of one damaged copy: the differences, and whether what klamm has is right in itself.
+"""Compares how klamm and Kafka recovered one damaged copy, and checks klamm's result independently of Kafka's.
 
-Right in itself, whatever Kafka did: every batch that a consumer would take for sound is one that was written, and every
-index entry points at the batch that it names.
+The independent check has two rules: every batch that a consumer would accept was really written, and every index entry
+points at the right batch.
 """
 
 from __future__ import annotations

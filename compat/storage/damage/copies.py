@@ -1,4 +1,4 @@
-"""The damaged copies of a run: which template, which damage, where the checkpoints point. All by the seed."""
+"""Makes the damaged copies of a run. The seed selects the template, the damage and the checkpoint offsets."""
 
 from __future__ import annotations
 

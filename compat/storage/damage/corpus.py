@@ -1,6 +1,6 @@
-"""tests/data/damage/corpus.jsonl.xz, made by `python -m compat.damage.corpus`: damaged logs with Kafka's own answers.
+"""`python -m compat.damage.corpus` writes tests/data/damage/corpus.jsonl.xz: damaged logs with Kafka's results.
 
-One copy of every kind of damage, so that `make test` keeps what the comparison with Kafka has found without a JVM.
+It has one copy for each kind of damage, so that `make test` can check these results without a JVM.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What is done to a partition's directory: cuts, flips, swaps, garbage, by a seed.
+"""The kinds of damage that are applied to a partition directory: truncations, bit flips, swaps and garbage.
 
-A damage takes a directory and a source of chance and says in words what it did; it gives None where the directory has
-nothing to damage in that way.
+Each is a function that takes a directory and a random generator, and returns a description of what it did. It returns
+None if the directory has nothing to damage in that way.
 """
 
 from __future__ import annotations

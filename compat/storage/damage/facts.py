@@ -1,6 +1,6 @@
-"""What stands in a partition's directory after a stop, as plain values that can be compared.
+"""Reads a partition directory after shutdown into plain values that can be compared.
 
-A file that is missing says the same as one without entries; what waits for its delete is gone.
+A missing file counts as an empty one, and files that are pending deletion are ignored.
 """
 
 from __future__ import annotations

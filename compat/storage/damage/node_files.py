@@ -1,7 +1,7 @@
-"""Damaged files of a node: those that are not one partition's, so that each needs a start of its own.
+"""Damages node-level files. They do not belong to one partition, so each case needs its own broker startup.
 
-Both brokers have a directory of their own with the same topic. A case restores it, damages one file, starts the broker
-and tells what became of it: it refuses, or it serves, and then what a consumer reads.
+Each broker has its own directory with the same topic. A case restores the directory, damages one file and starts the
+broker. It reports whether the broker refuses to start, and otherwise what a consumer reads.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""One log opened and closed: by Kafka's own classes in a JVM, and by klamm in this process.
+"""Opens and closes one log, with Kafka's classes in a JVM and with klamm in this process.
 
-Both tell the same values: whether they refuse, and else the offsets of the log. What they leave on the disk is for
-`facts.py` to read.
+Both report whether they reject the log, and otherwise its offsets. `facts.py` reads the files that they leave.
 """
 
 from __future__ import annotations

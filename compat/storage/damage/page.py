@@ -1,4 +1,4 @@
-"""docs/internals/recovery.md, made from the table of reasons by `python -m compat.damage.page`."""
+"""`python -m compat.damage.page` generates docs/internals/recovery.md from `reasons.py`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Where klamm handles damage differently from Kafka, and why. This is the source of docs/internals/recovery.md.
 
-A reason explains a difference of a copy only where klamm's own side is right in itself (`comparing.faults`).
+A reason only explains a difference if klamm's result also passes the independent check (`comparing.faults`).
 """
 
 from __future__ import annotations

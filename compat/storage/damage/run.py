@@ -1,4 +1,6 @@
-"""A run: copies are made, both sides open them, verdicts are counted by kind of file and kind of damage."""
+"""Runs the comparison: makes damaged copies, opens them with klamm and Kafka, and counts verdicts by file type and
+damage.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The partition directories that are damaged: written by real Kafka, kept in the cache.
+"""The undamaged partition directories that the copies are made from. Real Kafka writes them, and they are cached.
 
-Three logs (rich in codecs, producers and transactions; cut at the front by DeleteRecords and retention; compacted),
-each as a clean stop leaves it and as SIGKILL does.
+There are three logs: one with many codecs, producers and transactions, one whose start was removed by DeleteRecords and
+retention, and a compacted one. Each exists as left by a clean shutdown and as left by SIGKILL.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""`python -m compat.disk_errors [SCENARIO ...]`: klamm and real Kafka through the same disk trouble, side by side.
+"""Runs klamm and real Kafka through the same disk failures: `python -m compat.disk_errors [SCENARIO ...]`.
 
-`--record` writes what Kafka was seen to do to `kafka.json`, which the tests compare klamm with. Exit status 1 when
-something acknowledged was lost or changed, or when the two differ otherwise than `known.py` says.
+`--record` writes Kafka's behaviour to `kafka.json`, with which the tests compare klamm. Exits with status 1 if
+acknowledged data was lost or changed, or if the brokers differ in a way that `known.py` does not list.
 """
 
 from __future__ import annotations

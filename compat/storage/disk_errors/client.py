@@ -1,4 +1,4 @@
-"""A client that reports errors as they come: no retries unless requested, and values that name their partition."""
+"""A client that reports every error and retries only on request. Each record value identifies its partition."""
 
 from __future__ import annotations
 

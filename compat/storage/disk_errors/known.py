@@ -1,4 +1,4 @@
-"""What Kafka was seen to do (`kafka.json`), and where something else is right as well, each with its reason."""
+"""Loads Kafka's recorded behaviour (`kafka.json`), and lists the accepted differences from it with their reasons."""
 
 from __future__ import annotations
 

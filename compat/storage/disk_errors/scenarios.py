@@ -1,7 +1,7 @@
-"""The kinds of trouble, and what a broker is seen to do in each: one run gives one `Seen`, to be compared.
+"""The disk failure scenarios. Running one on a broker returns a `Seen`, the observed behaviour to compare.
 
-A partition in the first directory goes on or not, one in the second fails; after the trouble is over and the broker was
-started again, nothing acknowledged may be missing, and nothing wrong may be read.
+A partition in the second log directory fails, and one in the first may or may not stay available. After the repair and
+a restart, all acknowledged records must be present, and no wrong record may be read.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The failing disk: `shim.c`, compiled, in front of a broker's C library, and the file that tells it what fails."""
+"""Simulates a failing disk by preloading `shim.c` in front of the broker's C library.
+
+A rules file selects what fails.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""klamm through disk trouble, compared with what Kafka did in the same; and the proof that a loss is noticed.
+"""Compares klamm's behaviour under disk failures with Kafka's recording, and tests that data loss is detected.
 
-Kafka itself runs the same scenarios with `--target kafka` (some 2 minutes), or beside klamm with
-`python -m compat.disk_errors`.
+`--target kafka` runs the scenarios on Kafka (about 2 minutes), and `python -m compat.disk_errors` runs them on both.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""`python -m compat.dump_log [--damaged N] [--seed N] [--keep DIR]`: the full comparison, on new directories."""
+"""Compares `klamm log dump` with kafka-dump-log on new directories: `python -m compat.dump_log [--damaged N] [--seed N]
+[--keep DIR]`.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""kafka-dump-log's facts of a file held against klamm's, field by field.
+"""Compares what kafka-dump-log and klamm report about a file, field by field.
 
-Facts that only klamm reports (headers' values, messages, places) are left out. Where Kafka's tool reports something in
-another form than the file has it, a rule converts it, with the reason.
+Fields that only klamm reports (header values, messages, positions) are ignored. Where Kafka's tool prints a value
+differently from how it is stored, a rule converts it and gives the reason.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Damages copies of files, by seed: a few bytes, a cut, zeros, rubbish at the end, for every kind of file."""
+"""Damages copies of every file type at random, from a seed: changed bytes, truncation, zeros or trailing garbage."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The output of kafka-dump-log as facts, in the names of `klamm log dump --json`.
+"""Parses the output of kafka-dump-log into the fields of `klamm log dump --json`.
 
-Every line must be understood: one that is not is an error of the comparison, not something to pass over.
+An unrecognized line is an error, so that nothing escapes the comparison.
 """
 
 from __future__ import annotations

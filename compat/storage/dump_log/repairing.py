@@ -1,7 +1,7 @@
-"""`python -m compat.dump_log.repairing [--rounds N]`: damaged directories, mended by `klamm log repair`, serve again.
+"""Checks that `klamm log repair` makes damaged directories usable: `python -m compat.dump_log.repairing [--rounds N]`.
 
-A round damages several files of a directory at once, by seed, and mends it. Then `klamm log verify` finds nothing, no
-byte of a segment is gone, real Kafka and klamm start on copies of it, and their consumers read the same records.
+Each round damages several files of a directory at random and repairs it. Then `klamm log verify` must pass, no segment
+bytes may be lost, and Kafka and klamm must start on copies of the directory and serve the same records.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""The CI form: one directory of each broker, a few damaged copies, two mended ones, remote log metadata by hand."""
+"""A short dump-log comparison for CI: a directory from each broker, some damaged and repaired copies, and remote log
+metadata.
+"""
 
 from __future__ import annotations
 

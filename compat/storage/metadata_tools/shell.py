@@ -1,4 +1,4 @@
-"""kafka-metadata-shell on a file of the metadata log: the whole image as the tool prints it, in a normal form."""
+"""Runs kafka-metadata-shell on a metadata log file, and returns the normalized metadata image that it prints."""
 
 from __future__ import annotations
 

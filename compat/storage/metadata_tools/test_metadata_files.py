@@ -1,4 +1,4 @@
-"""After one story on klamm and on real Kafka, Kafka's tools read the same out of the files of both."""
+"""Runs the same scenario on klamm and real Kafka, and tests that Kafka's tools read the same metadata from both."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`python -m compat.shared_directory`: klamm and real Kafka in turns on one directory, told as a table.
+"""`python -m compat.shared_directory` runs klamm and real Kafka alternately on one data directory, and prints a table.
 
-Two stories: one begins with what Kafka has made, the other with what klamm has. Exit status 1 when two readings
-differed or a file was not valid; the directory is then kept.
+In one scenario Kafka creates the directory, and in the other klamm does. If the brokers return different data or a file
+is invalid, it exits with status 1 and keeps the directory.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""A consumer group whose members go on when the other broker takes over the directory: no fencing, no rebalance."""
+"""A consumer group whose members continue without fencing or a rebalance when the other broker takes over the
+directory.
+"""
 
 from __future__ import annotations
 

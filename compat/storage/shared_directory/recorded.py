@@ -1,9 +1,9 @@
-"""Data directories of earlier releases, recorded with all that the broker responded about them.
+"""Records a data directory of an earlier release, together with that broker's responses about its data.
 
     python -m compat.shared_directory.recorded kafka-4.3.1                # a release of Kafka
     python -m compat.shared_directory.recorded klamm-NAME --klamm DIR     # a checkout of klamm
 
-`tests/data/directories/NAME.tar.xz` has the directory `data` and the reading (`reading.py`).
+`tests/data/directories/NAME.tar.xz` has the directory `data` and the responses (see `reading.py`).
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""What an earlier release of klamm has stored besides records: groups of all kinds, transactions, feature levels,
-settings, ACLs, quotas, users and schemas.
+"""Records what an earlier klamm release stores besides records: groups of all types, transactions, feature levels,
+configs, ACLs, quotas, users and schemas.
 
     python -m compat.shared_directory.recorded_state klamm-NAME DIR     # DIR is a checkout of klamm
 
-`tests/data/directories/state/NAME.tar.xz` has the directory `data` and the responses of that release about it.
+`tests/data/directories/state/NAME.tar.xz` has the directory `data` and that release's responses about it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Share groups that go on when the other broker takes over the directory: members, records, start offsets, states."""
+"""Share groups whose members, records, start offsets and states must survive when the other broker takes over the
+directory.
+"""
 
 from __future__ import annotations
 

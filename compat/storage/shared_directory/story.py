@@ -1,7 +1,7 @@
-"""The stories: brokers take turns on a directory, and each must tell of it what the one before has told.
+"""The scenarios in which brokers take turns on a data directory, and each must return the same data as its predecessor.
 
-A turn is a life of one broker. It begins with a reading that must equal the last one of the life before, whoever lived
-it and however it ended; then it adds to everything, reads again, and is stopped or killed. After every end
+A turn is one run of a broker. It first reads all data, which must equal the last reading of the previous turn, however
+that turn ended. Then it adds data of every kind, reads again, and is stopped or killed. After each turn,
 `kafka-dump-log` must find every file valid.
 """
 

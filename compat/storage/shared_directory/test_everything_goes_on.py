@@ -1,4 +1,4 @@
-"""The clients of a broker go on when another one takes over its directory: groups of all kinds, and transactions."""
+"""Tests that groups of all types and transactions continue when another broker takes over the data directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""klamm and Kafka in turns on one directory, short; and the proof that a difference would be seen."""
+"""Runs a few turns of klamm and Kafka on one data directory, and tests that a difference would be detected."""
 
 from __future__ import annotations
 

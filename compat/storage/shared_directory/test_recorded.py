@@ -1,4 +1,4 @@
-"""klamm goes on with the data directories of earlier releases, of Kafka and of klamm itself."""
+"""Tests that klamm runs on the data directories of earlier Kafka and klamm releases."""
 
 from __future__ import annotations
 

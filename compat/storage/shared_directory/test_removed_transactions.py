@@ -1,4 +1,6 @@
-"""What DeleteRecords and retention leave of transactions: the same on both brokers, and on each other's files."""
+"""Tests that DeleteRecords and retention leave the same transaction state on both brokers, also on each
+other's files.
+"""
 
 from __future__ import annotations
 

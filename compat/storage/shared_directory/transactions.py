@@ -1,4 +1,4 @@
-"""Transactional producers that live longer than a broker: what one broker has begun, the other one ends."""
+"""Transactional producers that outlive a broker: a transaction begins on one broker and ends on the other."""
 
 from __future__ import annotations
 

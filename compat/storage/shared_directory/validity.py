@@ -1,4 +1,4 @@
-"""Kafka's own verdict on every file of a data directory: `kafka-dump-log` with the decoder that the file asks for."""
+"""Validates every file of a data directory with `kafka-dump-log` and the matching decoder."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""Record what Apache Kafka 4.4.0 writes into `__cluster_metadata` for a series of requests; from the root:
+"""Record what Apache Kafka 4.4.0 writes to `__cluster_metadata` for a series of requests. From the repository root,
+run:
 
-python tests/data/metadata_log/record.py
+    python tests/data/metadata_log/record.py
 
-One real node (compat/harness/targets.py) is sent the requests one after the other; steps.json tells, for each, request,
-response and the bytes of the log that it added. See README.md.
+The requests are sent one at a time to a real node (compat/harness/targets.py). steps.json gets each request, its
+response, and the bytes that it appended to the log. See README.md.
 """
 
 from __future__ import annotations

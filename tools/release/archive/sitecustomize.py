@@ -1,4 +1,4 @@
-"""The OpenSSL of the archive does not know where this system keeps the authorities that it trusts."""
+"""Points the archive's bundled OpenSSL at this system's trusted CA certificates, which it cannot find by itself."""
 
 import os
 

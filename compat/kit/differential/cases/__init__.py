@@ -1,4 +1,7 @@
-"""The cases, one module an API or a group of APIs. `case` puts a function on the list; its name is module.function."""
+"""The differential cases, with one module per API or group of APIs.
+
+`case` registers a function as "module.function".
+"""
 
 from __future__ import annotations
 

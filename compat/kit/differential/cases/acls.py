@@ -1,4 +1,4 @@
-"""DescribeAcls, CreateAcls and DeleteAcls on a node without an authorizer, by its broker and by its controller."""
+"""Cases for DescribeAcls, CreateAcls and DeleteAcls without an authorizer, on the broker and controller listeners."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ApiVersions: what is advertised, and the checks of the client's name. An unknown version is among the odd frames."""
+"""Cases for ApiVersions: advertised versions and client software names. `odd_frames.py` covers an unknown version."""
 
 from __future__ import annotations
 

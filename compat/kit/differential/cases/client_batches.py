@@ -1,7 +1,8 @@
-"""Batches as client libraries make them, recorded from each by a proxy: what is stored of them, and found by time.
+"""Cases that produce batches recorded from real client libraries, and check what is stored and found by timestamp.
 
-`client_batches.json` has a row for each client and codec: three records, of which the second has the lowest timestamp,
-no key and a header, and the third the highest timestamp. Some clients leave the batch's highest timestamp out.
+`client_batches.json` has a batch of three records for each client and codec. The second record has the lowest
+timestamp, no key and a header, and the third has the highest timestamp. Some clients do not set the batch's max
+timestamp.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""AlterClientQuotas, DescribeClientQuotas, and what the tool that shows quotas asks besides."""
+"""Cases for AlterClientQuotas, DescribeClientQuotas, and the other requests that kafka-configs sends to show quotas."""
 
 from __future__ import annotations
 

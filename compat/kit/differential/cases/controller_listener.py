@@ -1,4 +1,4 @@
-"""APIs that a controller's listener has in common with a broker's: what tools ask with --bootstrap-controller."""
+"""Cases for the APIs that controllers share with brokers, which tools use with --bootstrap-controller."""
 
 from __future__ import annotations
 

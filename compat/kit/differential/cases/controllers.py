@@ -1,4 +1,4 @@
-"""What brokers and controllers ask of the active controller: registrations, heartbeats, ISR changes, directories."""
+"""Cases for the active controller's internal APIs: registrations, heartbeats, ISR changes and directory assignments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Topics that are created because somebody asks for them, after they were deleted."""
+"""Cases for automatic creation of a topic that has been deleted."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The APIs of delegation tokens: on listeners that serve none, and for users with different rights to a token.
+"""Cases for the delegation token APIs, on listeners that do not allow them and for users with different permissions.
 
-Recorded are errors, principals and lifetimes: ids, HMACs and times are each broker's own.
+Only errors, principals and lifetimes are compared, because ids, HMACs and timestamps differ between brokers.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Partitions that another broker leads, or nobody: what the broker that is asked says of them.
+"""Cases for requests about partitions that another broker leads, or that have no leader.
 
-The other broker is played: it registers, is unfenced by its heartbeats, and serves nothing. It is fenced half-way, so
-that it leads nothing any more, and is forgotten at the end.
+The other broker is simulated: it registers and sends heartbeats to be unfenced, but serves no requests. Halfway through
+it is fenced, so that it loses leadership, and at the end it is unregistered.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""UpdateFeatures, and what ApiVersions tells afterwards. Every case ends with the levels that it began with."""
+"""Cases for UpdateFeatures and the levels that ApiVersions reports afterwards.
+
+Each case restores the original levels.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fetches of other kinds: by replicas, of codecs that an old version does not know, in sessions whose topics change."""
+"""Cases for unusual fetches: by replicas, of codecs that an old version lacks, and in sessions whose topics change."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Every setting of a topic that its log goes by, changed while the broker runs: it holds for what comes next.
+"""Cases that change each log-related topic config on a running broker, and check that it applies to later writes.
 
-What shows only on the disk (segments, indexes) is read there: both brokers have the same files.
+Effects on segments and indexes are read from disk, where both brokers have the same files.
 """
 
 from __future__ import annotations

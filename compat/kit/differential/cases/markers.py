@@ -1,7 +1,7 @@
-"""Transactions on a partition: markers, the last stable offset, aborted transactions, and open ones beside all else.
+"""Cases for transactions within a partition: markers, the last stable offset, and aborted and open transactions.
 
-No transaction has a coordinator here, so that the cases decide what is written when. The leader therefore must not
-verify transactions.
+The cases use no coordinator, so that they control when markers are written. Transaction verification must therefore be
+disabled on the leader.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The quota for partitions that clients create and delete: errors for new requests, waits after old ones."""
+"""Cases for the controller mutation quota: new request versions get an error, and old versions are throttled."""
 
 from __future__ import annotations
 

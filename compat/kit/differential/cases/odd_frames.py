@@ -1,4 +1,4 @@
-"""Bytes that are no proper request: closed or answered alike."""
+"""Cases for malformed requests. Both brokers must close the connection or send the same response."""
 
 from __future__ import annotations
 

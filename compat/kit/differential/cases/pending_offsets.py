@@ -1,4 +1,4 @@
-"""Offsets and records that are committed in a transaction: TxnOffsetCommit, Produce, and who sees them when."""
+"""Cases for TxnOffsetCommit and transactional Produce, and for when their offsets and records become visible."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where replicas are and who leads: ElectLeaders, reassignments, directories, brokers that are forgotten."""
+"""Cases for replica placement and leadership: ElectLeaders, reassignments, log directories and UnregisterBroker."""
 
 from __future__ import annotations
 

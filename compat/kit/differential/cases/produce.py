@@ -1,4 +1,4 @@
-"""Produce and InitProducerId: what is refused and how, idempotence, timestamps, compression."""
+"""Cases for Produce and InitProducerId: validation errors, idempotence, timestamps and compression."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""What a log keeps of its producers: sequences, epochs, the last five batches, over deletes and in transactions."""
+"""Cases for a log's producer state: sequences, epochs and the last five batches, also after deletions and in
+transactions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The metadata quorum: what its replicas ask each other, and the voters that tools add and remove."""
+"""Cases for the metadata quorum: the Raft requests between replicas, and adding and removing voters."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Random requests that are well formed (drawing.py), one case an API.
+"""Cases with random but well-formed requests (drawing.py), one case per API.
 
-The seed is the API's name, so that a run can be repeated and both brokers are asked the same. `--random` asks more of
-them by another seed, and makes what differs small.
+The API's name is the seed, so runs are repeatable and both brokers get the same requests. `--random` sends more
+requests with another seed, and shrinks any that show a difference.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Every API, asked by users with one right each: which part of a request is served, and which errors the rest gets."""
+"""Cases that call every API as users with one permission each, to compare which parts are served and which
+are denied.
+"""
 
 from __future__ import annotations
 

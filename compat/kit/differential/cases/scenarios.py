@@ -1,4 +1,6 @@
-"""Longer stories: members that come and go at once, one that falls silent, a consumer on a log that shrinks."""
+"""Cases with longer scenarios: members that join and leave concurrently, a silent member, and a consumer of a shrinking
+log.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Sessions of real clients that `klamm proxy` has recorded on real Kafka, said again (compat/features/proxy).
+"""Cases that replay the client sessions which `klamm proxy` recorded on real Kafka (compat/features/proxy).
 
-A step is an answer, brought back to the values of the recording, so that both brokers' can be compared.
+Each step is one response. Its broker-specific values are mapped back to those of the recording, so that the brokers can
+be compared.
 """
 
 from __future__ import annotations

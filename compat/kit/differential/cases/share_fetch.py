@@ -1,4 +1,6 @@
-"""Records of share groups on the leader of their partition: sessions, acquired records, acknowledgements."""
+"""Cases for ShareFetch and ShareAcknowledge on the partition leader: sessions, acquired records and
+acknowledgements.
+"""
 
 from __future__ import annotations
 

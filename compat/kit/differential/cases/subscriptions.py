@@ -1,6 +1,7 @@
-"""Groups whose members say what they read, rightly and wrongly, and what is refused as long as they do.
+"""Cases for groups with valid and invalid subscriptions, and for the requests that a subscription causes to be
+rejected.
 
-The coordinator hands subscriptions on unread, but it looks for the topics in those of consumers.
+The coordinator forwards subscriptions as opaque bytes, but parses those of consumers to learn their topics.
 """
 
 from __future__ import annotations

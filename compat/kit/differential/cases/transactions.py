@@ -1,4 +1,6 @@
-"""The transaction coordinator: producers, partitions and ends of transactions, by clients of every age."""
+"""Cases for the transaction coordinator: initializing producers, adding partitions and ending transactions, in all
+versions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What brokers do to logs by themselves: retention, deletes of files, producers that are forgotten."""
+"""Cases for background log maintenance: retention, file deletion and producer expiry."""
 
 from __future__ import annotations
 

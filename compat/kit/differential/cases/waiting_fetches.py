@@ -1,6 +1,6 @@
-"""Which fetches wait: every combination of the limits, with records in one segment, in several, and none.
+"""Cases for when a fetch waits: every combination of its limits, with records in one segment, in several, or in none.
 
-What is recorded is whether the response came at once, and whether it had records. Their bytes are compared elsewhere.
+They compare whether the response came immediately and whether it had records. Other cases compare the records' bytes.
 """
 
 from __future__ import annotations

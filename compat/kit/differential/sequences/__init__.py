@@ -1,5 +1,5 @@
-"""Seeded random sequences of requests by several members, sent to klamm and Kafka and compared after each step.
+"""Sends seeded random request sequences from several members to klamm and Kafka, and compares after each step.
 
-A seed decides all steps. Settings keep timers out of play, and a step ends when both servers have done all that it
-causes. The sequences only run on servers that they start: `python -m compat.differential.sequences --help`.
+The seed determines all steps. The settings keep timers from firing, and a step ends when both servers have finished all
+of its effects. Sequences run only on servers that they start: `python -m compat.differential.sequences --help`.
 """

@@ -1,4 +1,4 @@
-"""What the sequences of groups with committed offsets share."""
+"""The base class of sequences for groups with committed offsets."""
 
 from __future__ import annotations
 

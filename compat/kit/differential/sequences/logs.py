@@ -1,4 +1,4 @@
-"""What the sequences with records share: one topic whose records are compacted and deleted."""
+"""The base class of sequences with records, which use one topic that is compacted and truncated."""
 
 from __future__ import annotations
 

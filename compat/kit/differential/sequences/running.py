@@ -1,4 +1,4 @@
-"""Plays sequences by kind and seed."""
+"""Runs sequences by kind and seed."""
 
 from __future__ import annotations
 

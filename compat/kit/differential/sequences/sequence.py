@@ -1,4 +1,4 @@
-"""What all kinds of sequences share: steps on both servers, their comparison, and topics that change."""
+"""The base class of all sequences: it runs steps on both servers, compares the results, and changes topics."""
 
 from __future__ import annotations
 

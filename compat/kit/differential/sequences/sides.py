@@ -1,6 +1,6 @@
-"""The two servers of a run. Requests and responses are plain values, with the same names for what a server generates.
+"""Wraps the two compared servers. Requests and responses are plain values, with stable names for generated ids.
 
-A topic id is the name of its topic; a generated member id or producer id is a name such as "a#2" or "producer#1".
+A topic id is replaced by the topic's name, and a member id or producer id by a name such as "a#2" or "producer#1".
 """
 
 from __future__ import annotations
