@@ -19,7 +19,7 @@ from tests.server.config.quiet_world import run
     ],
 )
 def test_the_initial_delay(software, settings, expected_ms, monkeypatch):
-    async def story(world):
+    async def scenario(world):
         await groups._ready(world)
         since_ms = world.now_ms
         assert (await world.ask(groups.r.join("g"), 3)).error_code == 0
@@ -27,4 +27,4 @@ def test_the_initial_delay(software, settings, expected_ms, monkeypatch):
 
     monkeypatch.setattr(channel, "SOFTWARE_NAME", software)
     given = {"klamm.lenient": "true", "group.initial.rebalance.delay.ms": "0", **settings}
-    assert run(story, given) == pytest.approx(expected_ms, abs=20)
+    assert run(scenario, given) == pytest.approx(expected_ms, abs=20)

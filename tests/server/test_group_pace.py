@@ -97,11 +97,11 @@ async def resting(world: World, kind: str, *names: str, rest_ms: float = 20_000,
     return members
 
 
-def play(story: Any, **settings: str) -> Any:
+def play(scenario: Any, **settings: str) -> Any:
     async def whole(world: World) -> Any:
         before = asyncio.all_tasks()
         try:
-            return await story(world)
+            return await scenario(world)
         finally:
             for task in asyncio.all_tasks() - before:
                 task.cancel()
@@ -114,7 +114,7 @@ def play(story: Any, **settings: str) -> Any:
 @every_kind
 @pytest.mark.parametrize("is_java", [False, True])
 def test_a_group_at_rest_comes_to_the_interval_of_kafka_and_still_reacts(kind: str, is_java: bool) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         (first,) = await resting(world, kind, "a", rest_ms=100_000 if is_java else 270_000, is_java=is_java)
         assert first.interval_ms == 5000
         assert first.sent_ms[-1] - first.sent_ms[-3] == pytest.approx(10_000, abs=100)
@@ -124,12 +124,12 @@ def test_a_group_at_rest_comes_to_the_interval_of_kafka_and_still_reacts(kind: s
         await world.until(lambda: len(first.partitions) == len(second.partitions) == 1, AT_ONCE_MS + 20)
         assert (first.interval_ms, first.overdue, second.overdue) == (100, 0, 0)
 
-    play(story)
+    play(scenario)
 
 
 @every_kind
 def test_members_learn_at_once_of_topics_and_controls(kind: str) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         first, second = members = await resting(world, kind, "a", "b")
         groups, epoch = world.node().broker.groups.runtime, first.epoch
         groups.run("g", lambda shard: shard.rebalance("g", "a test"))
@@ -145,11 +145,11 @@ def test_members_learn_at_once_of_topics_and_controls(kind: str) -> None:
         await world.until(lambda: first.code and len(second.partitions) == 2, AT_ONCE_MS)
         assert first.code == errors.UNKNOWN_MEMBER_ID
 
-    play(story)
+    play(scenario)
 
 
 def test_members_of_a_dissolved_group_are_unknown() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         members = await resting(world, "consumer", "a", "b")
         groups = world.node().broker.groups.runtime
         remove_members(NodeContext(world.node().broker, {}), "g")
@@ -157,32 +157,32 @@ def test_members_of_a_dissolved_group_are_unknown() -> None:
         groups.run("g", lambda shard: shard.listing.delete_groups(["g"]))
         await world.until(lambda: all(member.code == errors.UNKNOWN_MEMBER_ID for member in members), AT_ONCE_MS)
 
-    play(story)
+    play(scenario)
 
 
 def test_a_pattern_gets_a_new_topic_at_once() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         options = {"subscribed_topic_names": [], "subscribed_topic_regex": "t.*"}
         (member,) = await resting(world, "consumer", "a", rest_ms=3000, **options)
         await world.create_topic("t2", 3)
         await world.until(lambda: 2 in member.partitions, 2 * AT_ONCE_MS)
 
-    play(story)
+    play(scenario)
 
 
 def test_a_request_for_a_shutdown_reaches_the_others() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         first, second = await resting(world, "streams", "a", "b")
         request = streams.beat("b", second.epoch)
         request.shutdown_application = True
         await world.ask(request)
         await world.until(lambda: first.status, AT_ONCE_MS)
 
-    play(story)
+    play(scenario)
 
 
 def test_a_held_heartbeat_gives_way_to_the_next_request_and_ends_with_its_coordinator() -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         (member,) = await resting(world, "consumer", "a")
         await member.held()
         listed = member.channel.send(ListGroupsRequest())
@@ -192,11 +192,11 @@ def test_a_held_heartbeat_gives_way_to_the_next_request_and_ends_with_its_coordi
         world.node().broker.groups.on_resigned(0)
         await world.until(lambda: member.code == errors.NOT_COORDINATOR, 10)
 
-    play(story)
+    play(scenario)
 
 
 def test_members_that_lose_their_connections_slow_the_pace_for_a_while() -> None:
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await consumer.ready(world)
         epoch, intervals = (await world.ask(consumer.join())).member_epoch, []
         for number, pause_ms in enumerate((0, 100, *[1000] * 6, 0)):
@@ -208,23 +208,23 @@ def test_members_that_lose_their_connections_slow_the_pace_for_a_while() -> None
             intervals.append((await world.ask(consumer.join(name))).heartbeat_interval_ms)
         return intervals
 
-    assert play(story) == [200, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 3200, 100]
+    assert play(scenario) == [200, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 3200, 100]
 
 
 def test_a_heartbeat_before_its_time_is_not_held() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await consumer.ready(world)
         epoch, since_ms = (await world.ask(consumer.join())).member_epoch, world.now_ms
         for _ in range(10):
             await world.ask(consumer.beat("a", epoch))
         return world.now_ms - since_ms
 
-    assert play(story) < 20
+    assert play(scenario) < 20
 
 
 @every_kind
 def test_the_session_counts_from_the_arrival_of_a_held_heartbeat(kind: str) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         (member,) = await resting(world, kind, "a", rest_ms=100_000)
         await member.held()
         member.task.cancel()
@@ -234,13 +234,13 @@ def test_the_session_counts_from_the_arrival_of_a_held_heartbeat(kind: str) -> N
         await world.until(lambda: group.is_empty)
         return world.now_ms - member.sent_ms[-1]
 
-    assert play(story) == pytest.approx(45_000, abs=100)
+    assert play(scenario) == pytest.approx(45_000, abs=100)
 
 
 @every_kind
 @pytest.mark.parametrize("source", ["broker", "minimum", "group", "not lenient"])
 def test_intervals_that_a_user_has_set_stay(kind: str, source: str) -> None:
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         if source == "group":
             assert await world.alter(f"{kind}.heartbeat.interval.ms", "5000", GROUP, "g") == 0
         (member,) = await resting(world, kind, "a", rest_ms=1000)
@@ -253,7 +253,7 @@ def test_intervals_that_a_user_has_set_stay(kind: str, source: str) -> None:
         "minimum": {f"group_{kind}_min_heartbeat_interval_ms": "5000"},
         "not lenient": {"klamm_lenient": "false"},
     }
-    play(story, **settings.get(source, {}))
+    play(scenario, **settings.get(source, {}))
 
 
 @pytest.mark.parametrize(
@@ -266,9 +266,9 @@ def test_intervals_that_a_user_has_set_stay(kind: str, source: str) -> None:
     ],
 )
 def test_large_groups_are_assigned_less_often(settings: dict[str, str], intervals_ms: list[int]) -> None:
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         broker = world.node().broker
         times = GroupConfigCache(broker.settings.group).of(broker.metadata.image, "g")
         return [times.assignment_interval_of(members) for members in (32, 1000, 100_000)]
 
-    assert play(story, **settings) == intervals_ms
+    assert play(scenario, **settings) == intervals_ms

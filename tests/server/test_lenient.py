@@ -16,9 +16,11 @@ from klamm.server.config.broker_config import BrokerConfig
 from tests.server.config.quiet_world import run
 
 
-def both(story):
+def both(scenario):
     """Return the results without and with `klamm.lenient`."""
-    return [run(story, {"offsets.topic.replication.factor": "1", "klamm.lenient": text}) for text in ("false", "true")]
+    return [
+        run(scenario, {"offsets.topic.replication.factor": "1", "klamm.lenient": text}) for text in ("false", "true")
+    ]
 
 
 async def fetch(world, offset=0, max_bytes=1 << 20):
@@ -41,26 +43,26 @@ def test_first_requests():
         producer = await world.ask(InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1), 4)
         return [topics.topics[0].error_code, coordinator.error_code, producer.error_code]
 
-    async def story(world):
+    async def scenario(world):
         first = await codes(world)
         await world.rest(1000)
         return first, await codes(world)
 
     retried = [errors.UNKNOWN_TOPIC_OR_PARTITION, errors.COORDINATOR_NOT_AVAILABLE, errors.COORDINATOR_LOAD_IN_PROGRESS]
-    assert both(story) == [(retried, [0, 0, 0]), ([0, 0, 0], [0, 0, 0])]
+    assert both(scenario) == [(retried, [0, 0, 0]), ([0, 0, 0], [0, 0, 0])]
 
 
 def test_the_end_of_a_fetch():
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t")
         await world.produce("t", *[b"x" * 30] * 3)
         return [len((await fetch(world, max_bytes=limit))[0]) for limit in (50, 150, 500)]
 
-    assert both(story) == [[99, 150, 297], [99, 99, 297]]
+    assert both(scenario) == [[99, 150, 297], [99, 99, 297]]
 
 
 def test_a_time_whose_records_are_deleted():
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t", segment_ms="100000")
         wanted_ms = world.node().clock.time_ms() + 5000
         await world.produce("t", b"deleted", later_ms=10_000)
@@ -76,13 +78,13 @@ def test_a_time_whose_records_are_deleted():
         )
         return response.topics[0].partitions[0].offset
 
-    assert both(story) == [-1, 2]
+    assert both(scenario) == [-1, 2]
 
 
 def with_quota(*sizes):
-    """Return a story that collects the offsets that a consumer limited to 1000 bytes a second gets in a minute."""
+    """Return a scenario that collects the offsets that a consumer limited to 1000 bytes a second gets in a minute."""
 
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t")
         await world.produce("t", *[b"x" * size for size in sizes])
         entity, quota = (
@@ -97,7 +99,7 @@ def with_quota(*sizes):
             await world.rest(max(throttle_ms, 500))
         return offsets
 
-    return story
+    return scenario
 
 
 def test_a_batch_that_is_larger_than_the_quota_of_ten_seconds():

@@ -43,7 +43,7 @@ def other(world: World) -> Any:
 def waits_ms(*requests: Any, pause_ms: float = 100, **settings: str) -> list[int]:
     """Return when the responses to one connection's requests arrive, rounded to 100 ms."""
 
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await world.create_topic("t")
         await world.create_by_name("__consumer_offsets")
         await world.rest(100)
@@ -58,7 +58,7 @@ def waits_ms(*requests: Any, pause_ms: float = 100, **settings: str) -> list[int
         await world.until(lambda: len(times) == len(requests))
         return times
 
-    found: list[int] = run(story, SMALL | {name.replace("_", "."): value for name, value in settings.items()})
+    found: list[int] = run(scenario, SMALL | {name.replace("_", "."): value for name, value in settings.items()})
     return found
 
 
@@ -91,7 +91,7 @@ def test_the_limit_for_the_wait_of_a_fetch(waiting: Any) -> None:
 def test_new_partitions_are_served_when_their_creation_returns(brokers: int) -> None:
     count = 10 * brokers
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         def led(name: str) -> int:
             nodes = [world.node(node_id) for node_id in world.cluster.machines]
             return sum(partition.topic == name for node in nodes for partition in node.broker.replicas)
@@ -117,14 +117,14 @@ def test_new_partitions_are_served_when_their_creation_returns(brokers: int) -> 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Replicas, "_update", slowly)
         settings = {"num.partitions": str(count), "default.replication.factor": "1"}
-        run(story, settings, dict.fromkeys(range(1, brokers + 1), COMBINED))
+        run(scenario, settings, dict.fromkeys(range(1, brokers + 1), COMBINED))
 
 
 def test_a_setting_of_a_group_touches_no_topic(monkeypatch: pytest.MonkeyPatch) -> None:
     touched: list[str] = []
     monkeypatch.setattr(Replicas, "_reconfigure", lambda self, image, topic: touched.append(topic))
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         await world.create_topic("t")
         assert await world.alter("share.auto.offset.reset", "earliest", 32, "g") == 0
         await world.rest(100)
@@ -132,14 +132,14 @@ def test_a_setting_of_a_group_touches_no_topic(monkeypatch: pytest.MonkeyPatch) 
         assert await world.alter("log.retention.ms", "100000") == 0
         await world.until(lambda: touched == ["t"], 100)
 
-    run(story)
+    run(scenario)
 
 
 def test_an_idle_quorum_with_a_short_fetch_timeout_keeps_its_leader() -> None:
-    async def story(world: World) -> bool:
+    async def scenario(world: World) -> bool:
         await world.rest(1000)
         epoch = world.node().metadata.log.raft.epoch
         await world.rest(3000)
         return bool(world.node().metadata.log.raft.epoch == epoch)
 
-    assert run(story, {"controller.quorum.fetch.timeout.ms": "400"}, dict.fromkeys((1, 2, 3), COMBINED))
+    assert run(scenario, {"controller.quorum.fetch.timeout.ms": "400"}, dict.fromkeys((1, 2, 3), COMBINED))

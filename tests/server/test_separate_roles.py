@@ -18,13 +18,14 @@ APART = {1: BROKER, 2: BROKER, 3: CONTROLLER}
     [({}, (2, 2)), ({"num.partitions": "4"}, (4, 2)), ({"default.replication.factor": "1"}, (2, 1))],
 )
 def test_an_automatic_topic_has_the_defaults_that_its_broker_sets(of_broker, shape):
-    async def story(world):
+    async def scenario(world):
         await world.create_by_name("t")
         partitions = world.image.topics.by_name["t"].partitions
         return len(partitions), len(partitions[0].replicas)
 
     assert (
-        run(story, None, APART, {1: of_broker, 3: {"num.partitions": "2", "default.replication.factor": "2"}}) == shape
+        run(scenario, None, APART, {1: of_broker, 3: {"num.partitions": "2", "default.replication.factor": "2"}})
+        == shape
     )
 
 
@@ -35,7 +36,7 @@ def test_only_a_broker_can_cordon_a_directory():
         request = fit(IncrementalAlterConfigsRequest, 1, resources=resources)
         return (await world.client.ask(("n3", CONTROLLER_PORT), request, 1)).responses[0].error_code
 
-    async def story(world):
+    async def scenario(world):
         path = world.node().config.log_dirs[0]
         return [
             await through_controller(world, path),
@@ -45,11 +46,11 @@ def test_only_a_broker_can_cordon_a_directory():
             await through_controller(world, ""),
         ]
 
-    assert run(story, None, APART) == [errors.INVALID_CONFIG, 0, errors.INVALID_CONFIG, 0, 0]
+    assert run(scenario, None, APART) == [errors.INVALID_CONFIG, 0, errors.INVALID_CONFIG, 0, 0]
 
 
 def test_a_follower_serves_the_replica_id_for_debugging():
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t", replicas=2)
         await world.produce("t", b"a", b"b")
         await world.rest(2000)
@@ -66,7 +67,7 @@ def test_a_follower_serves_the_replica_id_for_debugging():
         response = await world.ask(fit(FetchRequest, 11, replica_id=-2, max_bytes=1000, topics=topics), 11, follower)
         return found, response.responses[0].partitions[0].high_watermark
 
-    assert run(story, None, APART) == (
+    assert run(scenario, None, APART) == (
         [(0, 2), (errors.UNKNOWN_LEADER_EPOCH, -1), (errors.NOT_LEADER_OR_FOLLOWER, -1)],
         2,
     )

@@ -72,7 +72,7 @@ async def begin_transaction(world):
 
 
 def test_a_long_poll_ends_while_kafkas_time_stands_still():
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t")
         partition = FetchRequest.FetchTopic.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1000)
         topic = FetchRequest.FetchTopic(topic="t", partitions=[partition])
@@ -81,13 +81,13 @@ def test_a_long_poll_ends_while_kafkas_time_stands_still():
         response = await world.ask(FetchRequest(max_wait_ms=500, min_bytes=1, topics=[topic]), 4)
         return response.responses[0].partitions[0].error_code, round(world.now_ms - begin_ms, -1)
 
-    assert run(story, kafka_clock=ManualClock()) == (errors.NONE, 500)
+    assert run(scenario, kafka_clock=ManualClock()) == (errors.NONE, 500)
 
 
 def test_state_ages_in_kafkas_time_and_nodes_live_in_real_time():
     clock = ManualClock()
 
-    async def story(world):
+    async def scenario(world):
         nodes = [world.node(node_id) for node_id in THREE]
 
         def cluster():
@@ -129,4 +129,4 @@ def test_state_ages_in_kafkas_time_and_nodes_live_in_real_time():
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
         "broker.session.timeout.ms": "2000",
     }
-    run(story, settings, THREE, kafka_clock=clock)
+    run(scenario, settings, THREE, kafka_clock=clock)

@@ -70,15 +70,15 @@ def test_everything_happens() -> None:
     assert [what for what in wanted if not counts[what]] == []
 
 
-def test_a_seed_tells_the_same_story_twice() -> None:
+def test_a_seed_is_deterministic() -> None:
     for seed in range(SEED, SEED + 5):
-        stories = []
+        traces = []
         for _ in range(2):
             world = World(seed)
             world.run(LIVES_PER_SEED)
             entries = {topic: [entry.data for entry in ledger.entries] for topic, ledger in world.ledgers.items()}
-            stories.append((world.counts, world.disk.counts, entries))
-        assert stories[0] == stories[1]
+            traces.append((world.counts, world.disk.counts, entries))
+        assert traces[0] == traces[1]
 
 
 @pytest.mark.parametrize("plant", PLANTS)

@@ -35,7 +35,7 @@ class Three:
                 machine.config, machine.disk, cluster_id=CLUSTER_ID, feature_levels=levels, entropy=entropy
             )
 
-    def run(self, story: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def run(self, scenario: Callable[[], Coroutine[Any, Any, None]]) -> None:
         async def whole() -> None:
             async with asyncio.timeout(120):
                 self.start()
@@ -45,7 +45,7 @@ class Three:
                 now_ms = self.cluster.time_ms
                 leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
                 await until(lambda: self.ends() == [1, 1, 1])
-                await story()
+                await scenario()
 
         try:
             self.cluster.loop.run_until_complete(whole())
@@ -83,14 +83,14 @@ class Three:
 def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, levels: Any) -> None:
     three = Three(levels, **{"min.insync.replicas": "1"})
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=is_clean)
         for index in lost:
             three.all[index].disk.remove_tree(PARTITION)
         three.start()
         assert await three.settled() == [1, 1, 1]
 
-    three.run(story)
+    three.run(scenario)
 
 
 @pytest.mark.parametrize("is_restored", [True, False])
@@ -99,7 +99,7 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
 def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, levels: Any) -> None:
     three = Three(levels)
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=True)
         for machine in three.all:
             machine.disk.rename(PARTITION, "/away")
@@ -122,13 +122,13 @@ def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, l
         one.start()
         assert await three.settled() == [int(is_restored)] * 3
 
-    three.run(story)
+    three.run(scenario)
 
 
 def test_a_log_directory_is_left_out_on_all_nodes() -> None:
     three = Three(**{"log.dirs": f"{MORE_DATA},{DATA}", "metadata.log.dir": DATA})
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=True)
         for machine in three.all:
             machine.configure({"log.dirs": DATA})
@@ -141,14 +141,14 @@ def test_a_log_directory_is_left_out_on_all_nodes() -> None:
         three.start()
         assert await three.settled() == [1, 1, 1]
 
-    three.run(story)
+    three.run(scenario)
 
 
 @pytest.mark.posix("a path in memory would get a drive")
 def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
     three = Three(**{"metadata.log.dir": MORE_DATA})
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=True)
         for machine in three.all:
             machine.configure({"metadata.log.dir": DATA})
@@ -161,26 +161,26 @@ def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
         three.start()
         assert await three.settled() == [1, 1, 1]
 
-    three.run(story)
+    three.run(scenario)
 
 
 def test_the_metadata_log_of_one_node_is_fetched_again() -> None:
     three = Three()
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=True)
         three.all[0].disk.remove_tree(f"{DATA}/__cluster_metadata-0")
         three.start()
         assert await three.settled() == [1, 1, 1]
 
-    three.run(story)
+    three.run(scenario)
 
 
 @pytest.mark.posix("a path in memory would get a drive")
 def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
     three = Three()
 
-    async def story() -> None:
+    async def scenario() -> None:
         await end(three.all, is_clean=True)
         for machine in three.all:
             machine.disk.remove_tree(f"{DATA}/__cluster_metadata-0")
@@ -191,7 +191,7 @@ def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
         assert any(machine.has_refused for machine in three.all)
         assert all(machine.disk.exists(PARTITION) and not machine.is_serving for machine in three.all)
 
-    three.run(story)
+    three.run(scenario)
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
@@ -199,11 +199,11 @@ def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
 def test_the_only_voter_that_once_was_not_keeps_its_partitions(is_clean: bool) -> None:
     three = Three(has_dynamic_voters=True)
 
-    async def story() -> None:
+    async def scenario() -> None:
         (voter,) = await Voters(three.cluster, three.history, random.Random(1)).change_to(1)
         await end([voter], is_clean=is_clean)
         voter.start()
         assert await three.settled() == [1, 1, 1]
         assert not [name for name in voter.disk.list_directory(DATA) if name.endswith(("-stray", "-delete"))]
 
-    three.run(story)
+    three.run(scenario)

@@ -44,7 +44,7 @@ CAUGHT: dict[str, tuple[int, int]] = {
     "believe a producer's header": (0, 5),
 }
 """Bug: the first seed, shortly before one that finds it, and within how many it must be found: that is how far it may
-have to go when the nodes have changed, and with them the story of every seed."""
+have to go when the nodes have changed, and with them the scenario of every seed."""
 QUICK = ("skip the fsync", "answer before the fsync", "skip the fsync of the metadata", "believe a producer's header")
 
 
@@ -139,9 +139,9 @@ def test_every_planted_bug_is_caught(name: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_tells_the_same_story_twice() -> None:
+def test_a_seed_is_deterministic() -> None:
     """In this process and in another: neither the hashes of strings nor the addresses of objects are part of it."""
-    stories = [nodes.run(3, nodes.LAYOUTS["3"]).digest for _ in range(2)]
+    traces = [nodes.run(3, nodes.LAYOUTS["3"]).digest for _ in range(2)]
     code = "from tests.sim import nodes; print(nodes.run(3, nodes.LAYOUTS['3']).digest)"
     told = subprocess.run(
         [sys.executable, "-c", code],
@@ -151,5 +151,5 @@ def test_a_seed_tells_the_same_story_twice() -> None:
         cwd=Path(__file__).parents[2],
         env={**os.environ, "PYTHONHASHSEED": "1"},
     ).stdout
-    assert [f"{story}\n" for story in stories] == [told, told]
+    assert [f"{trace}\n" for trace in traces] == [told, told]
     assert nodes.run(4, nodes.LAYOUTS["1"]).digest != nodes.run(5, nodes.LAYOUTS["1"]).digest

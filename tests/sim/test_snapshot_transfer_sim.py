@@ -12,8 +12,8 @@ from tests.sim.sim_history import History
 from tests.sim.sim_restarts import until
 
 
-def run_after_a_snapshot(story):
-    """Call `story(leader, joining)` when the leader has deleted the first records of its metadata log."""
+def run_after_a_snapshot(scenario):
+    """Call `scenario(leader, joining)` when the leader has deleted the first records of its metadata log."""
     cluster = SimCluster(1, {1: COMBINED, 2: BROKER}, {**nodes.SNAPSHOTS, "metadata.max.retention.bytes": "1"})
     leader, joining = cluster.machines.values()
 
@@ -24,7 +24,7 @@ def run_after_a_snapshot(story):
             client = Client(cluster, History(), "c")
             while not leader.node.log_dirs.metadata_log.log_start_offset:
                 await sim_admin.create_topic(client, f"t{leader.node.metadata.current_offset}", 5, 1, {})
-            await story(leader, joining)
+            await scenario(leader, joining)
 
     try:
         cluster.loop.run_until_complete(whole())
@@ -34,21 +34,21 @@ def run_after_a_snapshot(story):
 
 
 def test_a_new_broker_fetches_the_read_only_snapshot():
-    async def story(leader, joining):
+    async def scenario(leader, joining):
         joining.start()
         await until(lambda: joining.is_serving)
         assert set(joining.node.metadata.image.topics.by_name) == set(leader.node.metadata.image.topics.by_name)
 
-    run_after_a_snapshot(story)
+    run_after_a_snapshot(scenario)
 
 
 def test_an_unreadable_snapshot_is_retried_slowly_and_logged_once(caplog):
-    async def story(leader, joining):
+    async def scenario(leader, joining):
         with mock.patch.object(leader.disk, "read_part", side_effect=PermissionError("denied")) as read:
             joining.start()
             await asyncio.sleep(10)
         assert 2 <= read.call_count <= 20
         await until(lambda: joining.is_serving)
 
-    run_after_a_snapshot(story)
+    run_after_a_snapshot(scenario)
     assert caplog.text.count("cannot read the metadata log for another replica: denied") == 1

@@ -129,5 +129,5 @@ def test_every_planted_bug_is_caught(name: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_tells_the_same_story_twice() -> None:
+def test_a_seed_is_deterministic() -> None:
     assert transactions.run(1, groups.GroupWorld).digest == transactions.run(1, groups.GroupWorld).digest

@@ -20,7 +20,7 @@ from compat.clusters.cluster_tools.run import KINDS, differences, play, record, 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m compat.cluster_tools", description=__doc__)
     parser.add_argument("layout", choices=sorted(LAYOUTS))
-    parser.add_argument("parts", nargs="*", help="some parts of the story; all by default")
+    parser.add_argument("parts", nargs="*", help="some parts of the scenario; all by default")
     parser.add_argument("--target", choices=sorted(KINDS), default="klamm")
     parser.add_argument("--record", action="store_true", help="with --target kafka: keep what it says")
     parser.add_argument("--show", action="store_true", help="print every step")

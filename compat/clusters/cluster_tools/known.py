@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from compat.clusters.cluster_tools.story import Step
+from compat.clusters.cluster_tools.scenario import Step
 
 _SETTINGS: Final = (
     "Kafka's refusal of a setting is in Kafka's words, klamm's says what would be valid; status and error are the same"

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
-from compat.clusters.cluster_tools import stories, voters
-from compat.clusters.cluster_tools.story import Story
+from compat.clusters.cluster_tools import broker_steps, voters
+from compat.clusters.cluster_tools.scenario import Scenario
 
-Part = Callable[[Story], None]
+Part = Callable[[Scenario], None]
 
 
 class Layout(NamedTuple):
@@ -28,16 +28,16 @@ LAYOUTS: Final[dict[str, Layout]] = {
     "combined": Layout(
         {"nodes": 3},
         (
-            stories.topics, stories.quorum, stories.cluster, stories.features, stories.settings,
-            stories.a_broker_down, stories.elections, stories.reassignments, stories.at_the_controllers,
-            stories.unregister,
+            broker_steps.topics, broker_steps.quorum, broker_steps.cluster, broker_steps.features,
+            broker_steps.settings, broker_steps.a_broker_down, broker_steps.elections, broker_steps.reassignments,
+            broker_steps.at_the_controllers, broker_steps.unregister,
         ),
     ),
     "separate": Layout(
         {"nodes": 3, "controllers": 3},
         (
-            stories.topics, stories.quorum, stories.cluster, stories.a_broker_down, stories.elections,
-            stories.unclean, stories.at_the_controllers, stories.unregister,
+            broker_steps.topics, broker_steps.quorum, broker_steps.cluster, broker_steps.a_broker_down,
+            broker_steps.elections, broker_steps.unclean, broker_steps.at_the_controllers, broker_steps.unregister,
         ),
     ),
     "voters": Layout(
@@ -59,7 +59,7 @@ LAYOUTS: Final[dict[str, Layout]] = {
         {"nodes": 3, "static_voters": True},
         (
             voters.kraft_version, voters.records_of_voters, voters.a_former_static_voter,
-            stories.placed_while_one_is_away,
+            broker_steps.placed_while_one_is_away,
         ),
     ),
 }  # fmt: skip

@@ -10,7 +10,7 @@ from typing import Any, Final
 from compat.clients.java.tools import Tools
 from compat.clusters.cluster_tools.known import without_known
 from compat.clusters.cluster_tools.layouts import LAYOUTS, Part
-from compat.clusters.cluster_tools.story import Step, Story
+from compat.clusters.cluster_tools.scenario import Scenario, Step
 from compat.harness.cluster import ClusterTarget
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
@@ -19,7 +19,7 @@ SETTINGS: Final = {
     # A killed broker is told from a living one sooner than after Kafka's 9 s.
     "broker.session.timeout.ms": "3000",
     "broker.heartbeat.interval.ms": "500",
-    # Leaders change when the story says so.
+    # Leaders change when the scenario says so.
     "auto.leader.rebalance.enable": "false",
 }
 KINDS: Final[dict[str, type[KafkaCluster] | type[KlammCluster]]] = {"kafka": KafkaCluster, "klamm": KlammCluster}
@@ -40,9 +40,9 @@ def play(
     try:
         cluster.start(cluster.nodes.keys() - how.late)
         for part in parts:
-            story = Story(cluster, tools, directory, known.get(part.__name__, ()))
-            part(story)
-            yield part.__name__, story.steps
+            scenario = Scenario(cluster, tools, directory, known.get(part.__name__, ()))
+            part(scenario)
+            yield part.__name__, scenario.steps
     finally:
         cluster.remove()
 

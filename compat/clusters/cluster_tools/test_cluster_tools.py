@@ -14,7 +14,7 @@ from compat.clients.java.tools import Tools
 from compat.clusters.cluster_tools.known import KNOWN, without_known
 from compat.clusters.cluster_tools.layouts import LAYOUTS
 from compat.clusters.cluster_tools.run import differences, play, recorded
-from compat.clusters.cluster_tools.story import Step
+from compat.clusters.cluster_tools.scenario import Step
 from compat.harness.klamm_cluster import KlammCluster
 
 pytestmark = pytest.mark.needs("java", "javac", "mvn")
@@ -32,7 +32,7 @@ def _shown(expected: Step, found: Step) -> str:
 def test_the_tools_print_what_they_print_with_real_kafka(layout: str, tools: Tools, tmp_path: Path) -> None:
     known = recorded(layout)
     parts = LAYOUTS[layout].parts
-    assert list(known) == [part.__name__ for part in parts], "another story than the one that was recorded"
+    assert list(known) == [part.__name__ for part in parts], "another scenario than the one that was recorded"
     found: list[str] = []
     for part, steps in play(KlammCluster, layout, parts, tools, tmp_path / "files", known):
         assert [step.line for step in steps] == [step.line for step in known[part]]

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from compat.clients.java.tools import has_caught_up
-from compat.clusters.cluster_tools.story import BROKERS, CONTROLLERS, Story
+from compat.clusters.cluster_tools.scenario import BROKERS, CONTROLLERS, Scenario
 from compat.clusters.cluster_tools.voter_records import last_leader, voter_records
 from compat.harness.cluster import NodeTarget
 from compat.harness.data_dir import directory_id, log_begins, snapshots, write_own_settings
@@ -30,102 +30,104 @@ _ROWS: Final = {
 _SOME: Final = {r"\b10\d\b": "<one>"}
 
 
-def voters(story: Story) -> None:
+def voters(scenario: Scenario) -> None:
     """kafka-metadata-quorum add-controller and remove-controller; a controller joins by itself."""
-    cluster, tell = story.cluster, story.tell
-    story.settle("the joiner votes", lambda: _voting(story) == {FIRST, JOINER})
+    cluster, tell = scenario.cluster, scenario.tell
+    scenario.settle("the joiner votes", lambda: _voting(scenario) == {FIRST, JOINER})
     tell(_TOOL, "describe", "--status", hide=_STATUS)
-    spare = _own_settings(story, cluster.nodes[SPARE])
-    story.settle("the spare one has caught up", lambda: has_caught_up(story.run, SPARE))
+    spare = _own_settings(scenario, cluster.nodes[SPARE])
+    scenario.settle("the spare one has caught up", lambda: has_caught_up(scenario.run, SPARE))
     tell(_TOOL, "--command-config", spare, "add-controller", "--dry-run")
     tell(_TOOL, "--command-config", spare, "add-controller")
-    story.settle("the spare one votes", lambda: SPARE in _voting(story))
+    scenario.settle("the spare one votes", lambda: SPARE in _voting(scenario))
     tell(_TOOL, "describe", "--status", hide=_STATUS)
     tell(_TOOL, "--command-config", spare, "add-controller")
-    tell(_TOOL, "--command-config", _own_settings(story, cluster.brokers[0]), "add-controller")
-    _remove(story, SPARE, directory=cluster.nodes[JOINER])
-    _remove(story, SPARE, extra=("--dry-run",))
-    _remove(story, SPARE)
-    story.settle("the spare one is out", lambda: SPARE not in _voting(story))
+    tell(_TOOL, "--command-config", _own_settings(scenario, cluster.brokers[0]), "add-controller")
+    _remove(scenario, SPARE, directory=cluster.nodes[JOINER])
+    _remove(scenario, SPARE, extra=("--dry-run",))
+    _remove(scenario, SPARE)
+    scenario.settle("the spare one is out", lambda: SPARE not in _voting(scenario))
     tell(_TOOL, "describe", "--status", hide=_STATUS, via=CONTROLLERS)
-    _remove(story, SPARE)
+    _remove(scenario, SPARE)
     cluster.kill(SPARE)
     tell(_TOOL, "--command-config", spare, "add-controller")
     cluster.start([SPARE])
     # The leader asks nobody again at once who has not answered.
     tell(_TOOL, "--command-config", spare, "add-controller", via=CONTROLLERS, until=lambda run: run.status == 0)
-    story.settle("the spare one votes again", lambda: SPARE in _voting(story))
+    scenario.settle("the spare one votes again", lambda: SPARE in _voting(scenario))
 
 
-def a_late_controller(story: Story) -> None:
+def a_late_controller(scenario: Scenario) -> None:
     """A controller without anything, which gets a snapshot of its leader, not the log from its beginning."""
-    cluster, tell = story.cluster, story.tell
+    cluster, tell = scenario.cluster, scenario.tell
     for number in range(3):
         tell("kafka-topics", "--create", "--topic", f"before-{number}", "--partitions", 20)
-    story.settle("the leader has a snapshot", lambda: bool(snapshots(cluster.nodes[_leader(story)])))
+    scenario.settle("the leader has a snapshot", lambda: bool(snapshots(cluster.nodes[_leader(scenario)])))
     cluster.start([LATE])
-    story.settle("the late one observes", lambda: LATE in _observing(story))
-    story.settle("it has a snapshot", lambda: bool(snapshots(cluster.nodes[LATE])))
+    scenario.settle("the late one observes", lambda: LATE in _observing(scenario))
+    scenario.settle("it has a snapshot", lambda: bool(snapshots(cluster.nodes[LATE])))
     tell(_TOOL, "describe", "--status", hide=_STATUS)
     tell(_TOOL, "describe", "--replication", hide=_ROWS, any_order=True)
     begins = log_begins(cluster.nodes[LATE])
-    story.found("its log begins behind a snapshot", str(begins > 0 and begins in snapshots(cluster.nodes[LATE])))
-    story.settle("the late one has caught up", lambda: has_caught_up(story.run, LATE))
-    tell(_TOOL, "--command-config", _own_settings(story, cluster.nodes[LATE]), "add-controller")
-    story.settle("the late one votes", lambda: LATE in _voting(story))
+    scenario.found("its log begins behind a snapshot", str(begins > 0 and begins in snapshots(cluster.nodes[LATE])))
+    scenario.settle("the late one has caught up", lambda: has_caught_up(scenario.run, LATE))
+    tell(_TOOL, "--command-config", _own_settings(scenario, cluster.nodes[LATE]), "add-controller")
+    scenario.settle("the late one votes", lambda: LATE in _voting(scenario))
     tell(_TOOL, "describe", "--replication", hide=_ROWS, any_order=True)
-    _remove(story, LATE)
-    story.settle("the late one is out", lambda: LATE not in _voting(story))
+    _remove(scenario, LATE)
+    scenario.settle("the late one is out", lambda: LATE not in _voting(scenario))
 
 
-def a_controller_that_moves(story: Story) -> None:
+def a_controller_that_moves(scenario: Scenario) -> None:
     """A voter that comes back with another address tells the leader, who tells everybody."""
-    cluster, node = story.cluster, story.cluster.nodes[SPARE]
+    cluster, node = scenario.cluster, scenario.cluster.nodes[SPARE]
     cluster.stop([SPARE])
     node.move_controller()
     cluster.start([SPARE])
-    story.settle("the new address is known", lambda: node.quorum_address in story.quorum().get("CurrentVoters", ""))
-    story.tell(_TOOL, "describe", "--status", hide=_STATUS)
-    story.tell(_TOOL, "describe", "--status", hide=_STATUS, via=CONTROLLERS)
+    scenario.settle(
+        "the new address is known", lambda: node.quorum_address in scenario.quorum().get("CurrentVoters", "")
+    )
+    scenario.tell(_TOOL, "describe", "--status", hide=_STATUS)
+    scenario.tell(_TOOL, "describe", "--status", hide=_STATUS, via=CONTROLLERS)
 
 
-def a_new_disk(story: Story) -> None:
+def a_new_disk(scenario: Scenario) -> None:
     """A voter that comes back with an empty disk is another one: who joins by itself takes the old one out first."""
-    cluster, node = story.cluster, story.cluster.nodes[JOINER]
+    cluster, node = scenario.cluster, scenario.cluster.nodes[JOINER]
     cluster.stop([JOINER])
     before = directory_id(node)
     node.replace_disk()
     cluster.start([JOINER])
     now = directory_id(node)
-    story.found("it is another directory", str(now != before))
-    story.settle("the new directory votes", lambda: now in story.quorum().get("CurrentVoters", ""))
-    story.tell(_TOOL, "describe", "--status", hide=_STATUS)
+    scenario.found("it is another directory", str(now != before))
+    scenario.settle("the new directory votes", lambda: now in scenario.quorum().get("CurrentVoters", ""))
+    scenario.tell(_TOOL, "describe", "--status", hide=_STATUS)
 
 
-def records_of_voters(story: Story) -> None:
+def records_of_voters(scenario: Scenario) -> None:
     """Every voter set that was written into the metadata, and its kraft.version."""
-    first = story.cluster.controllers[0]
-    story.found("records of voters", "\n".join(voter_records(first.log_dirs[0])))
+    first = scenario.cluster.controllers[0]
+    scenario.found("records of voters", "\n".join(voter_records(first.log_dirs[0])))
 
 
-def without_the_leader(story: Story) -> None:
+def without_the_leader(scenario: Scenario) -> None:
     """The leader is taken out: the others elect one of them."""
-    tell, leader = story.tell, _leader(story)
-    _remove(story, leader, hide=_SOME)
-    story.settle("another leads", lambda: story.quorum().get("LeaderId", str(leader)) != str(leader))
+    tell, leader = scenario.tell, _leader(scenario)
+    _remove(scenario, leader, hide=_SOME)
+    scenario.settle("another leads", lambda: scenario.quorum().get("LeaderId", str(leader)) != str(leader))
     tell("kafka-topics", "--create", "--topic", "after-the-leader", "--partitions", 2)
     tell("kafka-topics", "--list")
-    next_leader = _leader(story)
-    story.found("how the next leader was elected", last_leader(story.cluster.data_dir(next_leader)))
+    next_leader = _leader(scenario)
+    scenario.found("how the next leader was elected", last_leader(scenario.cluster.data_dir(next_leader)))
 
 
-def kraft_version(story: Story) -> None:
+def kraft_version(scenario: Scenario) -> None:
     """kraft.version from 0 to 1 in a quorum with static voters, and what can be done before and after."""
-    tell = story.tell
+    tell = scenario.tell
     tell("kafka-features", "describe", hide=_LEVELS)
     tell(_TOOL, "describe", "--status", hide=_STATUS)
-    one = story.cluster.controllers[0]
-    _remove(story, one.node_id, hide=_SOME)
+    one = scenario.cluster.controllers[0]
+    _remove(scenario, one.node_id, hide=_SOME)
     tell("kafka-features", "upgrade", "--feature", "kraft.version=2", hide=_LEVELS)
     # The leader hears of the directories of the other voters seconds after the start.
     tell("kafka-features", "upgrade", "--feature", "kraft.version=1", "--dry-run", until=lambda run: run.status == 0)
@@ -137,48 +139,48 @@ def kraft_version(story: Story) -> None:
     tell("kafka-features", "downgrade", "--feature", "kraft.version=0")
 
 
-def a_former_static_voter(story: Story) -> None:
+def a_former_static_voter(scenario: Scenario) -> None:
     """A voter of a quorum that was static goes, and comes again."""
-    tell = story.tell
-    followers = [node for node in story.cluster.controllers if str(node.node_id) != story.quorum()["LeaderId"]]
-    _remove(story, followers[0].node_id, hide={r"\b\d\b": "<one>"})
-    story.settle("two vote", lambda: len(_voting(story)) == 2)
-    again = _own_settings(story, followers[0])
-    story.settle("it has caught up", lambda: has_caught_up(story.run, followers[0].node_id))
+    tell = scenario.tell
+    followers = [node for node in scenario.cluster.controllers if str(node.node_id) != scenario.quorum()["LeaderId"]]
+    _remove(scenario, followers[0].node_id, hide={r"\b\d\b": "<one>"})
+    scenario.settle("two vote", lambda: len(_voting(scenario)) == 2)
+    again = _own_settings(scenario, followers[0])
+    scenario.settle("it has caught up", lambda: has_caught_up(scenario.run, followers[0].node_id))
     tell(_TOOL, "--command-config", again, "add-controller", hide={r"\b\d\b": "<one>", r"<controller .>": "<at>"})
-    story.settle("three vote", lambda: len(_voting(story)) == 3)
+    scenario.settle("three vote", lambda: len(_voting(scenario)) == 3)
     tell("kafka-topics", "--create", "--topic", "after-the-upgrade", "--replication-factor", 3)
 
 
-def _voting(story: Story) -> set[int]:
-    told = story.quorum().get("CurrentVoters", "[]")
+def _voting(scenario: Scenario) -> set[int]:
+    told = scenario.quorum().get("CurrentVoters", "[]")
     return {voter["id"] for voter in json.loads(told)}
 
 
-def _observing(story: Story) -> set[int]:
-    told = story.quorum().get("CurrentObservers", "[]")
+def _observing(scenario: Scenario) -> set[int]:
+    told = scenario.quorum().get("CurrentObservers", "[]")
     return {observer["id"] for observer in json.loads(told)}
 
 
-def _leader(story: Story) -> int:
-    return int(story.quorum()["LeaderId"])
+def _leader(scenario: Scenario) -> int:
+    return int(scenario.quorum()["LeaderId"])
 
 
-def _own_settings(story: Story, node: NodeTarget) -> Path:
+def _own_settings(scenario: Scenario, node: NodeTarget) -> Path:
     """The settings with which the tool finds out what a controller is: where it listens, whose directory it has."""
-    return write_own_settings(node, story.directory / f"{node.node_id}.properties")
+    return write_own_settings(node, scenario.directory / f"{node.node_id}.properties")
 
 
 def _remove(
-    story: Story,
+    scenario: Scenario,
     node_id: int,
     *,
     directory: NodeTarget | None = None,
     extra: tuple[str, ...] = (),
     hide: dict[str, str] | None = None,
 ) -> None:
-    where = directory or story.cluster.nodes[node_id]
-    story.tell(
+    where = directory or scenario.cluster.nodes[node_id]
+    scenario.tell(
         _TOOL, "remove-controller", "--controller-id", node_id, "--controller-directory-id", directory_id(where),
         *extra, via=BROKERS, hide=hide,
     )  # fmt: skip

@@ -91,7 +91,7 @@ class Written(NamedTuple):
     form: str
 
 
-def story(run: Run) -> None:
+def scenario(run: Run) -> None:
     """Requests of every kind that one broker can serve, before and after upgrades to the newest levels."""
     _everything(run)
     _update(run, {METADATA_VERSION: metadata_version_of(NEWEST)})
@@ -100,7 +100,7 @@ def story(run: Run) -> None:
     _everything(run)
 
 
-def down_story(run: Run) -> None:
+def down_scenario(run: Run) -> None:
     """From 4.2 down to the last level with the same records, that of eligible leader replicas."""
     for level in (28, 25, 23):
         _update(run, {METADATA_VERSION: level}, SAFE_DOWNGRADE)
@@ -156,7 +156,7 @@ def _log(target: Target) -> Iterator[tuple[Message, int]]:
                 yield from (decode_record(row.value) for row in records.iter_records(batch))
 
 
-def of_the_story(rows: list[Written]) -> list[Written]:
+def of_the_scenario(rows: list[Written]) -> list[Written]:
     """The records that result from requests, in their order. Changes of several partitions can have any order."""
     own = {cls.__name__ for cls in _ONE_OF_THE_NODE}
     found: list[Written] = []

@@ -114,7 +114,7 @@ def _klamm_is_refused(directory: Path) -> None:
         assert last.startswith("klamm: ") and "the cluster is at metadata.version 34; klamm reads" in last
 
 
-_STORIES: Mapping[str, Callable[[Path], None]] = {
+_SCENARIOS: Mapping[str, Callable[[Path], None]] = {
     **{f"a {release} broker joins klamm": partial(_kafka_joins, release) for release in _RELEASES},
     **{f"klamm joins a {release} node": partial(_klamm_joins, release) for release in _RELEASES},
     "klamm refuses an older broker": _kafka_is_refused,
@@ -129,11 +129,11 @@ def clusters(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         yield {
             name: pool.submit(run, tmp_path_factory.mktemp("second"))
-            for name, run in _STORIES.items()
+            for name, run in _SCENARIOS.items()
             if any(f"[{name}]" in test for test in chosen)
         }
 
 
-@pytest.mark.parametrize("story", _STORIES)
-def test_mixed_cluster(story: str, clusters: Clusters) -> None:
-    clusters[story].result()
+@pytest.mark.parametrize("scenario", _SCENARIOS)
+def test_mixed_cluster(scenario: str, clusters: Clusters) -> None:
+    clusters[scenario].result()

@@ -17,16 +17,16 @@ from compat.clusters.feature_levels.at_release import (
     KafkaAt,
     KlammAt,
     Written,
-    down_story,
+    down_scenario,
     metadata_records,
     of_the_node,
-    of_the_story,
-    story,
+    of_the_scenario,
+    scenario,
     written,
 )
 from compat.harness import kafka_jars
 from compat.harness.waiting import wait_until
-from compat.kit.differential.run import Run as Story
+from compat.kit.differential.run import Run as Scenario
 from klamm.metadata.features import METADATA_VERSION_LATEST, level_name, reason_not_readable
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataDelta
 
@@ -35,11 +35,11 @@ pytestmark = pytest.mark.needs("java", "mvn")
 _TOOL = "kafka-features"
 
 
-def _lived(target: KafkaAt | KlammAt, tell: Callable[[Story], None]) -> list[Written]:
+def _lived(target: KafkaAt | KlammAt, tell: Callable[[Scenario], None]) -> list[Written]:
     """What a node wrote over two lives."""
     try:
         target.start()
-        run = Story(target, "levels")
+        run = Scenario(target, "levels")
         try:
             tell(run)
         finally:
@@ -54,26 +54,26 @@ def _lived(target: KafkaAt | KlammAt, tell: Callable[[Story], None]) -> list[Wri
         target.remove()
 
 
-def _both(release: str, tell: Callable[[Story], None]) -> tuple[list[Written], list[Written]]:
+def _both(release: str, tell: Callable[[Scenario], None]) -> tuple[list[Written], list[Written]]:
     with ThreadPoolExecutor(2) as pool:
         ours, kafkas = pool.map(lambda target: _lived(target, tell), (KlammAt(release), KafkaAt(release)))
     return ours, kafkas
 
 
 def _compare(ours: list[Written], kafkas: list[Written]) -> None:
-    assert of_the_story(ours) == of_the_story(kafkas)
+    assert of_the_scenario(ours) == of_the_scenario(kafkas)
     assert of_the_node(ours) == of_the_node(kafkas)
 
 
 @pytest.mark.parametrize(("release", "level"), [("4.0", 25), ("4.0-IV0", 22), ("4.1", 27), ("4.2", 29)])
 def test_up(release: str, level: int) -> None:
-    ours, kafkas = _both(release, story)
+    ours, kafkas = _both(release, scenario)
     assert {row.level for row in kafkas} == {0, level, METADATA_VERSION_LATEST}
     _compare(ours, kafkas)
 
 
 def test_down() -> None:
-    ours, kafkas = _both("4.2", down_story)
+    ours, kafkas = _both("4.2", down_scenario)
     assert {row.level for row in kafkas} == {0, 29, 28, 25, 23}
     _compare(ours, kafkas)
 
@@ -128,7 +128,7 @@ def _described(cli: Cli, metadata_version: str) -> Run:
 def test_releases_that_are_read_and_not_written(release: str, name: str) -> None:
     kafka = KafkaAt(release)
     with kafka:
-        run = Story(kafka, "levels")
+        run = Scenario(kafka, "levels")
         try:
             topic = run.topic(partitions=2, retention_ms="5")
         finally:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.clusters.hand_over.journey import journey
+from compat.clusters.hand_over.scenario import hand_over_scenario
 from klamm.client import configs
 from klamm.client.blocking import Client
 from klamm.handover.releases import first_release
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.ti
 def test_to_kafka_and_back(tmp_path: Path, release: str, brokers: int) -> None:
     options = ["--brokers", str(brokers)] * (brokers > 1)
     options += ["--override=group.coordinator.append.linger.ms=-1", "--override=log.remote.copy.lag.ms=5"]
-    with journey(tmp_path, "--release-version", release, "--topic", "t:2", *options) as cluster:
+    with hand_over_scenario(tmp_path, "--release-version", release, "--topic", "t:2", *options) as cluster:
         cluster.run("produce", "t", lines="first")
         assert cluster.run("consume", "t", "--group", "g", "--from-beginning", "-n", "1") == "first\n"
         printed = cluster.hand_over("kafka", "--kafka-release", release)

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from compat.clusters.hand_over.journey import Journey, journey
+from compat.clusters.hand_over.scenario import HandOverScenario, hand_over_scenario
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
 
 
-def access_of(cluster: Journey, user: str, password: str = "") -> list[str]:
+def access_of(cluster: HandOverScenario, user: str, password: str = "") -> list[str]:
     """The options of another user than admin."""
     text = Path(cluster.access[1]).read_text().replace("admin-secret", password or f"{user}-secret")
     text = text.replace('"admin"', f'"{user}"')
@@ -21,7 +21,7 @@ def access_of(cluster: Journey, user: str, password: str = "") -> list[str]:
     return ["--command-config", str(cluster.folder / user)]
 
 
-def check_protection(cluster: Journey, word: str, has_passwords: bool) -> None:
+def check_protection(cluster: HandOverScenario, word: str, has_passwords: bool) -> None:
     cluster.run("produce", "orders", *access_of(cluster, "alice"), lines=word)
     refused = cluster.attempt("produce", "orders", *access_of(cluster, "bob"), lines="bob")
     assert refused.returncode == 1 and "AUTHORIZATION_FAILED" in refused.stderr, refused.stderr
@@ -34,7 +34,7 @@ def check_protection(cluster: Journey, word: str, has_passwords: bool) -> None:
     ["tls,scram,acl", "mtls,acl --memory", "plain,acl --brokers 3", "tls,scram,acl --brokers 2 --controllers 1"],
 )
 def test_to_kafka_and_back(tmp_path: Path, options: str) -> None:
-    with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
+    with hand_over_scenario(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
         cluster.run("acls", "create", "--allow-principal", "alice", "--producer", "--topic", "orders")
         check_protection(cluster, "first", "mtls" not in options)
         printed = ""
@@ -49,7 +49,7 @@ def test_to_kafka_and_back(tmp_path: Path, options: str) -> None:
 
 @pytest.mark.parametrize("options", ["tls,scram,acl", "plain,acl --brokers 2"])
 def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path: Path, options: str) -> None:
-    with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
+    with hand_over_scenario(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
         for step in ("join", "replicas", "controllers"):
             cluster.run("produce", "orders", lines=step)
             cluster.hand_over("kafka", "--until", step)
@@ -64,7 +64,7 @@ def test_tokens_stay_valid(tmp_path: Path) -> None:
 
     from tests.cli.test_secure_ports import as_admin
 
-    with journey(tmp_path, "--secure", "oauth,acl", "--topic", "orders:1") as cluster:
+    with hand_over_scenario(tmp_path, "--secure", "oauth,acl", "--topic", "orders:1") as cluster:
         token = as_admin("oauth", tmp_path / "klamm-secure")[1]["authorization"].removeprefix("Bearer ")
         assert "another issuer" in cluster.hand_over("kafka")
         producer, errors = Producer({

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.clusters.hand_over.journey import PATIENCE_S, Journey, journey
+from compat.clusters.hand_over.scenario import PATIENCE_S, HandOverScenario, hand_over_scenario
 from compat.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
@@ -18,7 +18,7 @@ SETTINGS = {
 }  # fmt: skip
 
 
-def check_retention(cluster: Journey, name: str) -> None:
+def check_retention(cluster: HandOverScenario, name: str) -> None:
     """A topic with its own retention shows that a pass has run."""
     cluster.run("topics", "create", name, "--config", "retention.ms=1000")
     cluster.run("produce", name, "--json", lines=OLD_RECORD)
@@ -28,7 +28,7 @@ def check_retention(cluster: Journey, name: str) -> None:
 
 
 def test_static_settings_apply_on_both_engines(tmp_path: Path) -> None:
-    with journey(tmp_path, *(f"--override={name}={text}" for name, text in SETTINGS.items())) as cluster:
+    with hand_over_scenario(tmp_path, *(f"--override={name}={text}" for name, text in SETTINGS.items())) as cluster:
         cluster.run("produce", "kept", "--json", lines=OLD_RECORD)
         assert cluster.run("consume", "kept", "--group", "g", "--from-beginning", "-n", "1") == "old\n"
         for engine in ("kafka", "klamm"):
@@ -42,7 +42,7 @@ def test_static_settings_apply_on_both_engines(tmp_path: Path) -> None:
 
 
 def test_one_node_becomes_brokers_with_separate_controllers(tmp_path: Path) -> None:
-    with journey(tmp_path, "--topic", "t:2") as cluster:
+    with hand_over_scenario(tmp_path, "--topic", "t:2") as cluster:
         cluster.run("produce", "t", lines="first")
         cluster.hand_over("kafka", "--brokers", "2", "--controllers", "1", "--replication-factor", "2")
         cluster.restart()

@@ -106,7 +106,7 @@ def limit_alice(target: ProcessTarget, files: CertificateFiles) -> None:
         assert wire.ask(request, 1, AlterClientQuotasResponse).entries[0].error_code == 0
 
 
-def story(target: ProcessTarget, files: CertificateFiles) -> dict[str, Any]:
+def scenario(target: ProcessTarget, files: CertificateFiles) -> dict[str, Any]:
     """What four people see who use the broker."""
 
     def client(user: str, password: str = "") -> dict[str, Any]:
@@ -181,5 +181,5 @@ def test_both_start_and_serve_alike(tmp_path: Path) -> None:
     for kind in (Klamm, Kafka):
         target = kind(files)
         with target:
-            seen.append(story(target, files))
+            seen.append(scenario(target, files))
     assert seen[0] == seen[1]

@@ -11,18 +11,18 @@ from compat.recording.controller_records.log_reading import Json
 from compat.recording.controller_records.placements import placements
 from compat.recording.controller_records.real_nodes import record_nodes
 from compat.recording.controller_records.recorder import Recorder
-from compat.recording.controller_records.stories import STORIES
+from compat.recording.controller_records.scenarios import SCENARIOS
 
 PLACEMENTS = "placements"
 NODES = "nodes"
-STORY_FOLDER = "stories"
+SCENARIO_FOLDER = "stories"
 DATA = ROOT / "tests" / "data" / "controller_records"
 
 
 def record(name: str) -> list[Json]:
-    """The steps of a story as real Kafka answers them now."""
-    with Recorder(STORIES[name].settings) as recorder:
-        STORIES[name].tell(recorder)
+    """The steps of a scenario as real Kafka answers them now."""
+    with Recorder(SCENARIOS[name].settings) as recorder:
+        SCENARIOS[name].tell(recorder)
         return recorder.steps
 
 
@@ -36,14 +36,17 @@ def write(path: Path, steps: list[Json]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "stories", nargs="*", metavar="STORY", help=f"of {', '.join(STORIES)}, {PLACEMENTS}; all, if none is named"
+        "scenarios",
+        nargs="*",
+        metavar="SCENARIO",
+        help=f"of {', '.join(SCENARIOS)}, {PLACEMENTS}; all, if none is named",
     )
-    for name in parser.parse_args().stories or [*STORIES, PLACEMENTS, NODES]:
+    for name in parser.parse_args().scenarios or [*SCENARIOS, PLACEMENTS, NODES]:
         if name == PLACEMENTS:
             write(DATA / f"{PLACEMENTS}.json", placements())
             continue
         steps = record_nodes() if name == NODES else record(name)
-        write(DATA / f"{NODES}.json" if name == NODES else DATA / STORY_FOLDER / f"{name}.json", steps)
+        write(DATA / f"{NODES}.json" if name == NODES else DATA / SCENARIO_FOLDER / f"{name}.json", steps)
         print(f"{name}: {len(steps)} steps, {sum(len(step['batches']) for step in steps)} batches")
 
 

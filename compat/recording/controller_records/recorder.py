@@ -24,7 +24,7 @@ from klamm.metadata.image.partition import PartitionRegistration
 from klamm.testing.wire import WireClient
 
 READ_ALL = 1_000_000
-"""A metadata offset that no story reaches: who claims it has read everything."""
+"""A metadata offset that no scenario reaches: who claims it has read everything."""
 SETTINGS: Mapping[str, str] = {
     "metadata.max.idle.interval.ms": "0",  # no no-op records between the steps
     "broker.session.timeout.ms": "3000",
@@ -76,7 +76,7 @@ class Recorder:
         """What the log tells so far."""
         return self._log.image
 
-    # What a story does.
+    # What a scenario does.
 
     def ask(self, step: str, name: str, version: int, **values: Any) -> Any:
         """Send a request of those values and note what follows from it."""
@@ -112,7 +112,7 @@ class Recorder:
         self.wait_for(step, lambda: self.image.offset > offset)
         self.steps[-1]["silent"] = broker_id
 
-    # Requests that stories send often.
+    # Requests that scenarios send often.
 
     def register(self, step: str, broker_id: int, incarnation: int = 1, dirs: int = 1, **changes: Any) -> Any:
         """Directory ids, incarnation ids and ports follow from the numbers."""
@@ -149,7 +149,7 @@ class Recorder:
         }
         if broker_id in self.played:
             offset = int(values["current_metadata_offset"])
-            # The story itself speaks for a broker that is shutting down.
+            # The scenario itself speaks for a broker that is shutting down.
             self.played[broker_id] = played._replace(metadata_offset=offset, is_silent=stop)
         return self.ask(step, "BrokerHeartbeat", 2, **values)
 

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from compat.harness.kafka_jars import ROOT
-from compat.recording.controller_records.__main__ import DATA, PLACEMENTS, STORY_FOLDER, record
+from compat.recording.controller_records.__main__ import DATA, PLACEMENTS, SCENARIO_FOLDER, record
 from compat.recording.controller_records.log_reading import Json
 from compat.recording.controller_records.placements import placements
-from compat.recording.controller_records.random_story import SETTINGS, RandomStory
+from compat.recording.controller_records.random_scenario import SETTINGS, RandomScenario
 from compat.recording.controller_records.recorder import Recorder
-from compat.recording.controller_records.stories import STORIES
+from compat.recording.controller_records.scenarios import SCENARIOS
 from klamm.kproto.uuids import uuid_text
 
 NO_ID = uuid_text(bytes(16))
@@ -56,10 +56,10 @@ def _in_one_order(step: Json) -> Json:
 
 
 @pytest.mark.needs("java", "mvn")
-@pytest.mark.parametrize("story", STORIES)
-def test_real_kafka_decides_as_recorded(story: str) -> None:
-    recorded = json.loads((DATA / STORY_FOLDER / f"{story}.json").read_text(encoding="utf-8"))
-    now = _comparable(record(story))
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_real_kafka_decides_as_recorded(scenario: str) -> None:
+    recorded = json.loads((DATA / SCENARIO_FOLDER / f"{scenario}.json").read_text(encoding="utf-8"))
+    now = _comparable(record(scenario))
     for step, before in zip(now, _comparable(recorded), strict=True):
         assert step == before
 
@@ -71,12 +71,12 @@ def test_real_kafka_places_as_recorded() -> None:
 
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.parametrize("seed", [11, 12])
-def test_our_controller_decides_the_same_in_stories_that_are_drawn(seed: int) -> None:
+def test_our_controller_decides_the_same_in_random_scenarios(seed: int) -> None:
     spec = importlib.util.spec_from_file_location("unit_test", UNIT_TEST)
     assert spec is not None and spec.loader is not None
     unit_test = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(unit_test)
     with Recorder(SETTINGS) as recorder:
-        RandomStory(recorder, seed).tell(250)
+        RandomScenario(recorder, seed).tell(250)
     found = unit_test.differences(recorder.steps)
     assert not set(found) - set(unit_test.KNOWN), found

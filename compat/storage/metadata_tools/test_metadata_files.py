@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.clients.java.tools import Tools
-from compat.clusters.feature_levels.at_release import KafkaAt, KlammAt, story
+from compat.clusters.feature_levels.at_release import KafkaAt, KlammAt, scenario
 from compat.kit.differential.run import Run
 from compat.storage.metadata_tools.shell import image_tree, normal_tree
 from klamm.kproto.formats.metadata_records import ConfigRecord, PartitionRecord, TopicRecord
@@ -27,11 +27,11 @@ KINDS = {
 
 
 def _lived(target: KafkaAt | KlammAt, directory: Path) -> Path:
-    """The metadata log of a node that went through the story and was stopped."""
+    """The metadata log of a node that went through the scenario and was stopped."""
     with target:
         run = Run(target, "tools")
         try:
-            story(run)
+            scenario(run)
             run.producer_id()
             _set_quotas(run)
         finally:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from compat.clients.java.tools import Tools
 from compat.harness.counts import at_least_one
-from compat.storage.shared_directory.story import Row, Story, Turn, tell
+from compat.storage.shared_directory.scenario import Row, Scenario, Turn, tell
 
 _HEAD = ("life", "facts", "differ", "files", "batches", "faults", "seconds")
 
@@ -32,20 +32,20 @@ def main() -> int:
         try:
             for first in ("kafka", "klamm") if options.first == "both" else (options.first,):
                 for kill in (False, True):
-                    good &= _story(tools, first, kill, options)
+                    good &= _scenario(tools, first, kill, options)
         finally:
             tools.close()
     return 0 if good else 1
 
 
-def _story(tools: Tools, first: str, kill: bool, options: argparse.Namespace) -> bool:
+def _scenario(tools: Tools, first: str, kill: bool, options: argparse.Namespace) -> bool:
     directory = Path(tempfile.mkdtemp(prefix="shared-directory-"))
-    story = Story(directory / "place", tools, options.seed, options.size)
+    scenario = Scenario(directory / "place", tools, options.seed, options.size)
     other = {"kafka": "klamm", "klamm": "kafka"}
     turns = [Turn(other[first] if n % 2 == 0 else first, n % 4 in (1, 2)) for n in range(options.turns)]
-    good = tell(story, first, kill, turns, _show)
+    good = tell(scenario, first, kill, turns, _show)
     if good:
-        story.place.remove()
+        scenario.place.remove()
         directory.rmdir()
     else:
         print(f"the directory is {directory}", file=sys.stderr)

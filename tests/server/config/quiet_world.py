@@ -162,7 +162,7 @@ def _api_key(frame: bytes) -> int:
 
 
 def run(
-    story: Callable[[World], Awaitable[Any]],
+    scenario: Callable[[World], Awaitable[Any]],
     settings: Mapping[str, str] | None = None,
     layout: Layout | None = None,
     own: Mapping[int, Mapping[str, str]] | None = None,
@@ -170,7 +170,7 @@ def run(
     is_started: bool = True,
     kafka_clock: Clock | None = None,
 ) -> Any:
-    """Run `story` once all nodes are serving, and return its result. With `is_started` false, do not wait for them.
+    """Run `scenario` once all nodes are serving, and return its result. With `is_started` false, do not wait for them.
 
     `own` holds the settings of individual nodes.
     """
@@ -183,7 +183,7 @@ def run(
             machine.start()
         if is_started:
             await world.until(lambda: all(m.is_serving for m in world.cluster.machines.values()))
-        return await story(world)
+        return await scenario(world)
 
     try:
         return loop.run_until_complete(play())

@@ -29,34 +29,34 @@ def partition(world: World, name: str = "t", index: int = 0) -> PartitionRegistr
 
 @pytest.mark.settings("broker.id", "broker.rack", "node.id", "process.roles")
 def test_identity_of_a_node() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         broker = world.image.cluster.brokers[7]
         return world.node(2).node_id, broker.rack, sorted(world.image.cluster.brokers), world.node(2).config.roles
 
     own = {2: {"node.id": "7", "broker.id": "7", "broker.rack": "a", "process.roles": "broker"}}
-    assert run(story, None, TWO, own) == (7, "a", [1, 7], {"broker"})
+    assert run(scenario, None, TWO, own) == (7, "a", [1, 7], {"broker"})
 
 
 @pytest.mark.settings("broker.heartbeat.interval.ms")
 def test_heartbeats() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         since_ms = world.now_ms
         await world.rest(20_000)
         return len(world.requests(apis.BROKER_HEARTBEAT, 2, 1, since_ms))
 
     name = "broker.heartbeat.interval.ms"
-    counts = [run(story, {name: text, "broker.session.timeout.ms": "9000"}, TWO) for text in ("500", "4000")]
+    counts = [run(scenario, {name: text, "broker.session.timeout.ms": "9000"}, TWO) for text in ("500", "4000")]
     assert counts[0] == pytest.approx(40, abs=2)
     assert counts[1] == pytest.approx(5, abs=1)
 
 
 @pytest.mark.settings("broker.session.timeout.ms")
 def test_a_session_ends() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         world.cluster.machines[2].cut_power()
         return await world.until(lambda: world.image.cluster.brokers[2].fenced)
 
-    took_ms = [run(story, {"broker.session.timeout.ms": text}, TWO) for text in ("2000", "9000")]
+    took_ms = [run(scenario, {"broker.session.timeout.ms": text}, TWO) for text in ("2000", "9000")]
     assert took_ms[0] < 4000
     assert 8000 < took_ms[1] < 12_000
 
@@ -65,7 +65,7 @@ def test_a_session_ends() -> None:
 def test_how_long_a_broker_tries_to_register() -> None:
     """The controller refuses the registration until the session of the killed broker has expired."""
 
-    async def story(world: World) -> float | None:
+    async def scenario(world: World) -> float | None:
         machine = world.cluster.machines[2]
         machine.kill()
         since_ms = world.now_ms
@@ -75,14 +75,14 @@ def test_how_long_a_broker_tries_to_register() -> None:
 
     session = {"broker.session.timeout.ms": "8000"}
     name = "initial.broker.registration.timeout.ms"
-    given_up_ms = run(story, {**session, name: "3000"}, TWO)
+    given_up_ms = run(scenario, {**session, name: "3000"}, TWO)
     assert given_up_ms == pytest.approx(3000, abs=1000)
-    assert run(story, {**session, name: "60000"}, TWO) is None
+    assert run(scenario, {**session, name: "60000"}, TWO) is None
 
 
 @pytest.mark.settings("controller.socket.timeout.ms")
 def test_the_timeout_of_requests_to_the_controller() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         world.cluster.machines[1].freeze()
         since_ms = world.now_ms
         request = AlterPartitionRequest(broker_id=2, broker_epoch=1, topics=[])
@@ -90,20 +90,20 @@ def test_the_timeout_of_requests_to_the_controller() -> None:
             await world.node(2).broker.controller.send(request).future()
         return world.now_ms - since_ms
 
-    took_ms = [run(story, {"controller.socket.timeout.ms": text}, TWO) for text in ("1000", "5000")]
+    took_ms = [run(scenario, {"controller.socket.timeout.ms": text}, TWO) for text in ("1000", "5000")]
     assert took_ms == [pytest.approx(1000, abs=300), pytest.approx(5000, abs=300)]
 
 
 @pytest.mark.settings("default.replication.factor", "num.partitions")
 def test_defaults_of_new_topics() -> None:
-    async def story(world: World) -> tuple[int, int]:
+    async def scenario(world: World) -> tuple[int, int]:
         row = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=-1, replication_factor=-1)
         await world.ask(CreateTopicsRequest(topics=[row], timeout_ms=2000), 7)
         found = world.image.topics.by_name["t"].partitions
         return len(found), len(found[0].replicas)
 
-    assert run(story, {"num.partitions": "3", "default.replication.factor": "2"}, TWO) == (3, 2)
-    assert run(story, {"num.partitions": "1", "default.replication.factor": "1"}, TWO) == (1, 1)
+    assert run(scenario, {"num.partitions": "3", "default.replication.factor": "2"}, TWO) == (3, 2)
+    assert run(scenario, {"num.partitions": "1", "default.replication.factor": "1"}, TWO) == (1, 1)
 
 
 INTERNAL = [
@@ -139,13 +139,13 @@ INTERNAL_SETTINGS = {
 @pytest.mark.settings("transaction.state.log.replication.factor", "transaction.state.log.segment.bytes")
 @pytest.mark.parametrize(("topic", "prefix", "configs"), INTERNAL)
 def test_internal_topics(topic: str, prefix: str, configs: dict[str, str]) -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await world.create_by_name(topic)
         found = world.image.topics.by_name[topic].partitions
         return len(found), len(found[0].replicas), world.image.config(2, topic)
 
     settings = {name: value for name, value in INTERNAL_SETTINGS.items() if name.startswith(prefix)}
-    partitions, replicas, found = run(story, settings, TWO)
+    partitions, replicas, found = run(scenario, settings, TWO)
     assert (partitions, replicas) == (3, 2)
     assert configs.items() <= found.items()
 
@@ -153,7 +153,7 @@ def test_internal_topics(topic: str, prefix: str, configs: dict[str, str]) -> No
 @pytest.mark.settings("auto.leader.rebalance.enable", "leader.imbalance.check.interval.seconds")
 @pytest.mark.parametrize(("is_on", "seconds"), [("true", 10), ("true", 30), ("false", 10)])
 def test_leadership_returns_to_preferred_leaders(is_on: str, seconds: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", 2, 2)
         index = next(n for n in (0, 1) if partition(world, index=n).replicas[0] == 2)
         await world.cluster.machines[2].stop()
@@ -165,7 +165,7 @@ def test_leadership_returns_to_preferred_leaders(is_on: str, seconds: int) -> No
         return world.now_ms - since_ms
 
     settings = {"auto.leader.rebalance.enable": is_on, "leader.imbalance.check.interval.seconds": str(seconds)}
-    took_ms = run(story, settings, TWO)
+    took_ms = run(scenario, settings, TWO)
     if is_on == "true":
         assert (seconds - 5) * 1000 < took_ms <= (seconds + 1) * 1000
     else:
@@ -178,7 +178,7 @@ def test_leadership_returns_to_preferred_leaders(is_on: str, seconds: int) -> No
 def test_unclean_elections(interval_ms: int) -> None:
     """Without in-sync replicas, another replica is elected at the next check after it is allowed."""
 
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", 1, 2)
         await world.rest(100)  # a replica that was never created would count as lost
         first, second = partition(world).replicas
@@ -195,7 +195,7 @@ def test_unclean_elections(interval_ms: int) -> None:
         return await world.until(lambda: partition(world).leader == first, 40_000)
 
     settings = {"unclean.leader.election.interval.ms": str(interval_ms), "broker.session.timeout.ms": "1000"}
-    took_ms = run(story, settings, {1: CONTROLLER, 2: BROKER, 3: BROKER})
+    took_ms = run(scenario, settings, {1: CONTROLLER, 2: BROKER, 3: BROKER})
     assert took_ms <= interval_ms
     assert interval_ms == 3000 or took_ms > 3000
 
@@ -210,7 +210,7 @@ FETCHES = {
 @pytest.mark.settings("replica.fetch.max.bytes", "replica.fetch.min.bytes")
 @pytest.mark.settings("replica.fetch.response.max.bytes", "replica.fetch.wait.max.ms")
 def test_fetches_of_followers() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await world.create_topic("t", 1, 2)
         await world.rest(1000)
         leader = partition(world).leader
@@ -221,7 +221,7 @@ def test_fetches_of_followers() -> None:
         return [getattr(found[0], field) for field, _ in FETCHES.values()], row.partition_max_bytes
 
     settings = {name: str(value) for name, (_, value) in FETCHES.items()}
-    asked, partition_max_bytes = run(story, {**settings, "replica.fetch.max.bytes": "4321"}, TWO)
+    asked, partition_max_bytes = run(scenario, {**settings, "replica.fetch.max.bytes": "4321"}, TWO)
     assert asked == [value for _, value in FETCHES.values()]
     assert partition_max_bytes == 4321
 
@@ -229,7 +229,7 @@ def test_fetches_of_followers() -> None:
 @pytest.mark.settings("replica.socket.timeout.ms")
 @pytest.mark.parametrize("wait_ms", [1000, 20_000])
 def test_fetches_to_a_frozen_leader_time_out(wait_ms: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t", 2, 2)
         await world.rest(1000)
         world.cluster.machines[2].freeze()
@@ -238,14 +238,14 @@ def test_fetches_to_a_frozen_leader_time_out(wait_ms: int) -> None:
         return len(world.requests(apis.FETCH, 1, 2, since_ms))
 
     settings = {"replica.socket.timeout.ms": str(wait_ms), "broker.session.timeout.ms": "60000"}
-    asked = run(story, settings, TWO)
+    asked = run(scenario, settings, TWO)
     assert asked > 3 if wait_ms == 1000 else asked <= 1
 
 
 @pytest.mark.settings("replica.fetch.backoff.ms")
 @pytest.mark.parametrize("backoff_ms", [200, 5000])
 def test_followers_wait_after_a_failed_fetch(backoff_ms: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t", 2, 2)
         world.cluster.machines[2].kill()
         world.attempts.clear()
@@ -253,14 +253,14 @@ def test_followers_wait_after_a_failed_fetch(backoff_ms: int) -> None:
         return len([1 for _, source, target in world.attempts if (source, target) == ("n1", "n2")])
 
     settings = {"replica.fetch.backoff.ms": str(backoff_ms), "broker.session.timeout.ms": "60000"}
-    attempts = run(story, settings, TWO)
+    attempts = run(scenario, settings, TWO)
     assert attempts > 20 if backoff_ms == 200 else 0 < attempts < 5
 
 
 @pytest.mark.settings("replica.lag.time.max.ms")
 @pytest.mark.parametrize("lag_ms", [2000, 10_000])
 def test_how_long_a_follower_may_lag(lag_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", 2, 2)
         index = next(n for n in (0, 1) if partition(world, index=n).leader == 1)
         await world.rest(500)
@@ -268,14 +268,14 @@ def test_how_long_a_follower_may_lag(lag_ms: int) -> None:
         await world.produce("t", b"x", index=index, acks=1)
         return await world.until(lambda: list(partition(world, index=index).isr) == [1])
 
-    took_ms = run(story, {"replica.lag.time.max.ms": str(lag_ms), "broker.session.timeout.ms": "60000"}, TWO)
+    took_ms = run(scenario, {"replica.lag.time.max.ms": str(lag_ms), "broker.session.timeout.ms": "60000"}, TWO)
     assert lag_ms * 0.7 < took_ms <= lag_ms * 1.5 + 100
 
 
 @pytest.mark.settings("replica.selector.class")
 @pytest.mark.parametrize("selector", ["org.apache.kafka.common.replica.RackAwareReplicaSelector", None])
 def test_consumers_read_in_their_rack(selector: str | None) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t", 2, 2)
         index = next(n for n in (0, 1) if partition(world, index=n).leader == 1)
         await world.produce("t", b"x", index=index)
@@ -286,7 +286,7 @@ def test_consumers_read_in_their_rack(selector: str | None) -> None:
         return int(answer.responses[0].partitions[0].preferred_read_replica)
 
     settings = {} if selector is None else {"replica.selector.class": selector}
-    found = run(story, settings, TWO, {1: {"broker.rack": "a"}, 2: {"broker.rack": "b"}})
+    found = run(scenario, settings, TWO, {1: {"broker.rack": "a"}, 2: {"broker.rack": "b"}})
     assert found == (-1 if selector is None else 2)
 
 

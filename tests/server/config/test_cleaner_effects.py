@@ -53,20 +53,20 @@ LIVE: dict[str, tuple[str, str, object]] = {
 @pytest.mark.settings("log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size", "log.cleaner.io.buffer.load.factor")
 @pytest.mark.settings("log.cleaner.io.buffer.size", "log.cleaner.io.max.bytes.per.second", "log.cleaner.threads")
 def test_the_cleaner_follows_its_settings() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         for name, (text, _, _) in LIVE.items():
             assert await world.alter(name, text) == 0, name
         await world.rest(10)
         going_by = world.node().log_dirs.cleaner.settings  # type: ignore[union-attr]
         return {name: getattr(going_by, field) for name, (_, field, _) in LIVE.items()}
 
-    assert run(story) == {name: value for name, (_, _, value) in LIVE.items()}
+    assert run(scenario) == {name: value for name, (_, _, value) in LIVE.items()}
 
 
 @pytest.mark.settings("delete.retention.ms", of="topic")
 @pytest.mark.parametrize(("retention_ms", "left"), [("1000", 0), ("60000", 1)])
 def test_how_long_a_tombstone_stays(retention_ms: str, left: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t", **{**SEGMENTS, "delete.retention.ms": retention_ms})
         await world.produce("t", b"x" * 200, None)  # type: ignore[arg-type]
         for _ in range(8):
@@ -75,4 +75,4 @@ def test_how_long_a_tombstone_stays(retention_ms: str, left: int) -> None:
         found = b"".join(segment.file.pread(segment.size, 0) for segment in world.log("t").segments)
         return sum(record.value is None for batch in batches(found) for record in iter_records(batch))
 
-    assert run(story, {"log.cleaner.backoff.ms": "500"}) == left
+    assert run(scenario, {"log.cleaner.backoff.ms": "500"}) == left

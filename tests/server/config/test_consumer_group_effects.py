@@ -54,23 +54,23 @@ GROUP = 32
 @pytest.mark.settings("group.consumer.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         return await session_ms(world)
 
-    assert timeout_ms <= run(story, {"group.consumer.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
+    assert timeout_ms <= run(scenario, {"group.consumer.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
 @pytest.mark.settings("consumer.heartbeat.interval.ms", "consumer.session.timeout.ms", of="group")
 def test_the_settings_of_a_group() -> None:
-    async def story(world: World) -> tuple[int, float]:
+    async def scenario(world: World) -> tuple[int, float]:
         await ready(world)
         for name, value in (("consumer.session.timeout.ms", "48000"), ("consumer.heartbeat.interval.ms", "7000")):
             assert await world.alter(name, value, GROUP, "g") == 0
         interval_ms = (await world.ask(join())).heartbeat_interval_ms
         return interval_ms, await session_ms(world)
 
-    interval_ms, took_ms = run(story)
+    interval_ms, took_ms = run(scenario)
     assert interval_ms == 7000
     assert 48000 <= took_ms <= 49000
 
@@ -100,11 +100,11 @@ def test_limits_for_groups(limit: str, value: int, expected: int) -> None:
 
 @pytest.mark.settings("group.consumer.heartbeat.interval.ms")
 def test_the_heartbeat_interval() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         return int((await world.ask(join())).heartbeat_interval_ms)
 
-    assert run(story, {"group.consumer.heartbeat.interval.ms": "6000"}) == 6000
+    assert run(scenario, {"group.consumer.heartbeat.interval.ms": "6000"}) == 6000
 
 
 async def assignment_ms(world: World) -> float:
@@ -121,33 +121,33 @@ async def assignment_ms(world: World) -> float:
 @pytest.mark.settings("group.consumer.assignment.interval.ms")
 @pytest.mark.parametrize("interval_ms", [0, 3000])
 def test_the_assignment_interval(interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         assert await world.alter("group.consumer.assignment.interval.ms", str(interval_ms)) == 0
         return await assignment_ms(world)
 
-    assert interval_ms <= run(story) < interval_ms + 300
+    assert interval_ms <= run(scenario) < interval_ms + 300
 
 
 @pytest.mark.settings("consumer.assignment.interval.ms", of="group")
 def test_the_assignment_interval_of_a_group() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         assert await world.alter("consumer.assignment.interval.ms", "4000", GROUP, "g") == 0
         return await assignment_ms(world)
 
-    assert 4000 <= run(story) < 4300
+    assert 4000 <= run(scenario) < 4300
 
 
 @pytest.mark.settings("group.consumer.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         assert (await world.ask(join("a"))).error_code == 0
         return int((await world.ask(join("b"))).error_code)
 
-    assert run(story, {"group.consumer.max.size": size}) == code
+    assert run(scenario, {"group.consumer.max.size": size}) == code
 
 
 @pytest.mark.settings("group.consumer.assignors")
@@ -156,7 +156,7 @@ def test_the_size_of_a_group(size: str, code: int) -> None:
     [("range,uniform", "range"), ("org.apache.kafka.coordinator.group.assignor.UniformAssignor", "uniform")],
 )
 def test_assignors(assignors: str, name: str) -> None:
-    async def story(world: World) -> tuple[str, int]:
+    async def scenario(world: World) -> tuple[str, int]:
         await ready(world)
         await world.ask(join())
         request = ConsumerGroupDescribeRequest(group_ids=["g"], include_authorized_operations=False)
@@ -164,7 +164,7 @@ def test_assignors(assignors: str, name: str) -> None:
         return described, (await world.ask(join("b", server_assignor="range"))).error_code
 
     code = errors.NONE if "range" in assignors else errors.UNSUPPORTED_ASSIGNOR
-    assert run(story, {"group.consumer.assignors": assignors}) == (name, code)
+    assert run(scenario, {"group.consumer.assignors": assignors}) == (name, code)
 
 
 def test_an_assignor_that_is_not_available() -> None:
@@ -185,7 +185,7 @@ def test_an_assignor_that_is_not_available() -> None:
 def test_migration(policy: str, upgrade: int, downgrade: str | None) -> None:
     """A consumer joins a classic group, and leaves it."""
 
-    async def story(world: World) -> tuple[int, str | None]:
+    async def scenario(world: World) -> tuple[int, str | None]:
         await ready(world)
         assert (await world.ask(r.join("g"), 3)).error_code == 0
         answer = await world.ask(join())
@@ -196,22 +196,22 @@ def test_migration(policy: str, upgrade: int, downgrade: str | None) -> None:
         return 0, (await world.ask(ListGroupsRequest(states_filter=[], types_filter=[]), 5)).groups[0].group_type
 
     settings = {"group.consumer.migration.policy": policy, "group.initial.rebalance.delay.ms": "0"}
-    assert run(story, settings) == (upgrade, downgrade)
+    assert run(scenario, settings) == (upgrade, downgrade)
 
 
 @pytest.mark.settings("group.coordinator.rebalance.protocols")
 def test_rebalance_protocols() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         return int((await world.ask(join())).error_code)
 
-    assert run(story, {"group.coordinator.rebalance.protocols": "classic"}) == errors.UNSUPPORTED_VERSION
+    assert run(scenario, {"group.coordinator.rebalance.protocols": "classic"}) == errors.UNSUPPORTED_VERSION
 
 
 @pytest.mark.settings("group.consumer.regex.refresh.interval.ms")
 @pytest.mark.parametrize("interval_ms", [20000, 30000])
 def test_how_often_patterns_are_matched(interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         epoch = (await world.ask(join(subscribed_topic_names=None, subscribed_topic_regex="t|u"))).member_epoch
         since_ms = world.now_ms
@@ -225,13 +225,13 @@ def test_how_often_patterns_are_matched(interval_ms: int) -> None:
         return world.now_ms - since_ms
 
     settings = {"group.consumer.regex.refresh.interval.ms": str(interval_ms), "offsets.topic.num.partitions": "1"}
-    assert interval_ms <= run(story, settings) <= interval_ms + 1500
+    assert interval_ms <= run(scenario, settings) <= interval_ms + 1500
 
 
 def test_the_level_of_group_version() -> None:
     """Without the feature the cluster has classic groups only."""
 
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await ready(world)
         codes = [(await world.ask(join())).error_code]
         update = UpdateFeaturesRequest.FeatureUpdateKey(feature="group.version", max_version_level=0, upgrade_type=2)
@@ -240,4 +240,4 @@ def test_the_level_of_group_version() -> None:
         request = ConsumerGroupDescribeRequest(group_ids=["g"], include_authorized_operations=False)
         return [*codes, (await world.ask(join())).error_code, (await world.ask(request)).groups[0].error_code]
 
-    assert run(story) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]
+    assert run(scenario) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]

@@ -32,35 +32,35 @@ async def _ready(world: World) -> None:
     ],
 )
 def test_bounds_of_sessions(setting: str, text: str, session: int, code: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _ready(world)
         return int((await world.ask(r.join("g", session=session), 3)).error_code)
 
-    assert run(story, {setting: text}) == code
+    assert run(scenario, {setting: text}) == code
 
 
 @pytest.mark.settings("group.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _ready(world)
         first = await world.ask(r.join("g", rebalance=500), 3)
         assert first.error_code == 0
         return int((await world.ask(r.join("g", rebalance=500), 3)).error_code)
 
-    assert run(story, {"group.max.size": size}) == code
+    assert run(scenario, {"group.max.size": size}) == code
 
 
 @pytest.mark.settings("group.initial.rebalance.delay.ms")
 @pytest.mark.parametrize("delay_ms", [0, 2500])
 def test_the_first_rebalance_waits(delay_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await _ready(world)
         since_ms = world.now_ms
         await world.ask(r.join("g"), 3)
         return world.now_ms - since_ms
 
-    took_ms = run(story, {"group.initial.rebalance.delay.ms": str(delay_ms)})
+    took_ms = run(scenario, {"group.initial.rebalance.delay.ms": str(delay_ms)})
     assert delay_ms <= took_ms < delay_ms + 200
 
 
@@ -72,11 +72,11 @@ async def _commit(world: World, metadata: str = "") -> int:
 @pytest.mark.settings("offset.metadata.max.bytes")
 @pytest.mark.parametrize(("size", "code"), [("4", errors.OFFSET_METADATA_TOO_LARGE), ("5", errors.NONE)])
 def test_metadata_of_offsets(size: str, code: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _ready(world)
         return await _commit(world, "12345")
 
-    assert run(story, {"offset.metadata.max.bytes": size}) == code
+    assert run(scenario, {"offset.metadata.max.bytes": size}) == code
 
 
 async def _has_offset(world: World) -> bool:
@@ -87,7 +87,7 @@ async def _has_offset(world: World) -> bool:
 @pytest.mark.settings("offsets.retention.check.interval.ms", "offsets.retention.minutes")
 @pytest.mark.parametrize(("minutes", "check_ms"), [(1, 1000), (2, 1000), (1, 100_000)])
 def test_offsets_expire(minutes: int, check_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await _ready(world)
         assert await _commit(world) == 0
         since_ms = world.now_ms
@@ -96,21 +96,21 @@ def test_offsets_expire(minutes: int, check_ms: int) -> None:
         return world.now_ms - since_ms
 
     settings = {"offsets.retention.minutes": str(minutes), "offsets.retention.check.interval.ms": str(check_ms)}
-    took_ms = run(story, settings)
+    took_ms = run(scenario, settings)
     assert max(minutes * 60_000, check_ms - 1000) <= took_ms <= minutes * 60_000 + check_ms + 1100
 
 
 @pytest.mark.settings("offsets.topic.compression.codec")
 @pytest.mark.parametrize("codec", [0, 1])
 def test_compression_of_offsets(codec: int) -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await _ready(world)
         assert await _commit(world) == 0
         logs = [log for (topic, _), log in world.node().log_dirs.logs.items() if topic == OFFSETS and log.size_bytes]
         [log] = logs
         return log.active_segment.file.pread(log.size_bytes, 0)[22] & 7
 
-    assert run(story, {"offsets.topic.compression.codec": str(codec)}) == codec
+    assert run(scenario, {"offsets.topic.compression.codec": str(codec)}) == codec
 
 
 @pytest.mark.settings("offsets.load.buffer.size")
@@ -122,10 +122,10 @@ def test_offsets_are_loaded_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
         sizes.append(size)
         return usual(partition, offset, size)
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         await _ready(world)
         assert await _commit(world) == 0
 
     monkeypatch.setattr(LocalCoordinatorPartition, "read", read)
-    run(story, {"offsets.load.buffer.size": "12345"})
+    run(scenario, {"offsets.load.buffer.size": "12345"})
     assert 12345 in sizes

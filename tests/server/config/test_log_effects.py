@@ -83,7 +83,7 @@ def test_defaults_in_other_units(name: str) -> None:
 def test_defaults_while_the_broker_runs() -> None:
     """A change applies to open logs."""
 
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         before = await _config(world, DEFAULTS)
         for name, (text, _, _) in DEFAULTS.items():
             assert await world.alter(name, text) == 0, name
@@ -92,7 +92,7 @@ def test_defaults_while_the_broker_runs() -> None:
             assert await world.alter(name, None) == 0, name
         return before, after, await _config(world, DEFAULTS)
 
-    before, after, again = run(story)
+    before, after, again = run(scenario)
     assert after == {name: value for name, (_, _, value) in DEFAULTS.items()}
     assert again == before
     assert not before.items() & after.items()
@@ -103,7 +103,7 @@ def test_defaults_while_the_broker_runs() -> None:
 def test_levels_of_compression(level: str) -> None:
     """Higher levels compress better (except that 9 is the fast level of lz4, as in Kafka)."""
 
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         sizes = []
         codec = level.split(".")[1]
         draw = random.Random(1)
@@ -115,7 +115,7 @@ def test_levels_of_compression(level: str) -> None:
             sizes.append(world.log(f"t{number}").size_bytes)
         return sizes
 
-    low, high = run(story)
+    low, high = run(scenario)
     assert high < low
 
 
@@ -139,14 +139,14 @@ def _checkpoint(world: World, name: str) -> dict[Any, int]:
 )
 @pytest.mark.parametrize("interval_ms", [700, 7000])
 def test_checkpoints(setting: str, name: str, interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", flush_messages="1")
         await world.until(lambda: ("t", 0) in _checkpoint(world, checkpoint.HIGH_WATERMARK))  # soon after the creation
         await world.produce("t", b"1", b"2", b"3")
         await delete_records(world, "t", 2)
         return await world.until(lambda: _checkpoint(world, name).get(("t", 0), 0) > 0)
 
-    took_ms = run(story, {setting: str(interval_ms)})
+    took_ms = run(scenario, {setting: str(interval_ms)})
     assert took_ms <= interval_ms
     assert interval_ms == 700 or took_ms > 5000
 
@@ -161,12 +161,12 @@ async def delete_records(world: World, topic: str, offset: int) -> None:
 @pytest.mark.settings("log.retention.check.interval.ms")
 @pytest.mark.parametrize("interval_ms", [1000, 10_000])
 def test_retention_is_checked(interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", retention_ms="1")
         await world.produce("t", b"1")
         return await world.until(lambda: world.log("t").log_start_offset == 1)
 
-    took_ms = run(story, {"log.retention.check.interval.ms": str(interval_ms)})
+    took_ms = run(scenario, {"log.retention.check.interval.ms": str(interval_ms)})
     assert took_ms <= interval_ms
     assert interval_ms == 1000 or took_ms > 5000
 
@@ -174,25 +174,25 @@ def test_retention_is_checked(interval_ms: int) -> None:
 @pytest.mark.settings("log.initial.task.delay.ms")
 @pytest.mark.parametrize("delay_ms", [1000, 10_000, 400_000])
 def test_the_delay_of_the_first_run(delay_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", retention_ms="1")
         await world.produce("t", b"1")
         return await world.until(lambda: world.log("t").log_start_offset == 1)
 
     settings = {"log.initial.task.delay.ms": str(delay_ms), "log.retention.check.interval.ms": "300000"}
-    took_ms = run(story, settings)
+    took_ms = run(scenario, settings)
     assert delay_ms / 2 < took_ms <= delay_ms
 
 
 @pytest.mark.settings("log.flush.scheduler.interval.ms")
 @pytest.mark.parametrize("interval_ms", [500, 5000])
 def test_flushes_by_time(interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t", flush_ms="1")
         await world.produce("t", b"1")
         return await world.until(lambda: world.log("t").recovery_point == 1)
 
-    took_ms = run(story, {"log.flush.scheduler.interval.ms": str(interval_ms)})
+    took_ms = run(scenario, {"log.flush.scheduler.interval.ms": str(interval_ms)})
     assert took_ms <= interval_ms + 5
     assert interval_ms == 500 or took_ms > 3000
 
@@ -200,7 +200,7 @@ def test_flushes_by_time(interval_ms: int) -> None:
 @pytest.mark.settings("producer.id.expiration.check.interval.ms", "producer.id.expiration.ms")
 @pytest.mark.parametrize(("expiration_ms", "check_ms"), [(1000, 500), (10_000, 500), (1000, 10_000)])
 def test_producers_are_forgotten(expiration_ms: int, check_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await world.create_topic("t")
         await world.produce("t", b"1", producer_id=5, producer_epoch=0, base_sequence=0)
         assert len(world.log("t").producers.producers) == 1
@@ -210,19 +210,19 @@ def test_producers_are_forgotten(expiration_ms: int, check_ms: int) -> None:
         "producer.id.expiration.ms": str(expiration_ms),
         "producer.id.expiration.check.interval.ms": str(check_ms),
     }
-    took_ms = run(story, settings)
+    took_ms = run(scenario, settings)
     assert max(expiration_ms, check_ms) * 0.8 < took_ms <= expiration_ms + check_ms
 
 
 @pytest.mark.settings("metadata.log.dir", "log.dir", "log.dirs")
 @pytest.mark.posix("a path in memory would get a drive")
 def test_where_the_data_is() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await world.create_topic("t")
         disk = world.cluster.machines[1].disk
         return disk.exists("/one/t-0"), disk.exists("/two/__cluster_metadata-0")
 
-    assert run(story, {"log.dirs": "/one", "metadata.log.dir": "/two"}) == (True, True)
+    assert run(scenario, {"log.dirs": "/one", "metadata.log.dir": "/two"}) == (True, True)
     assert BrokerConfig.load(overrides={"log.dir": "/a"}).log_dirs == ("/a",)
 
 
@@ -236,9 +236,9 @@ def test_threads_of_a_recovery(monkeypatch: pytest.MonkeyPatch) -> None:
             threads.append(threads_per_directory)
             super().__init__(*rest, threads_per_directory=threads_per_directory, **more)
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         pass
 
     monkeypatch.setattr(log_dirs, "LogLoader", Recorded)
-    run(story, {"num.recovery.threads.per.data.dir": "5"})
+    run(scenario, {"num.recovery.threads.per.data.dir": "5"})
     assert threads == [5]

@@ -27,18 +27,18 @@ ADDRESS = ("n1", BROKER_PORT)
 
 @pytest.mark.settings("advertised.listeners")
 def test_advertised_listeners() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         answer = await world.ask(MetadataRequest(topics=[]), 12)
         return answer.brokers[0].host, answer.brokers[0].port
 
-    assert run(story, {"advertised.listeners": "PLAINTEXT://elsewhere:19092"}) == ("elsewhere", 19092)
+    assert run(scenario, {"advertised.listeners": "PLAINTEXT://elsewhere:19092"}) == ("elsewhere", 19092)
 
 
 @pytest.mark.settings("controller.listener.names", "inter.broker.listener.name", "listener.security.protocol.map")
 def test_listeners_for_clients_and_brokers() -> None:
     """Followers fetch through the inter-broker listener; Metadata responses name the listener of the request."""
 
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await world.create_topic("t", 2, 2)
         await world.rest(1000)
         answer = await world.ask(MetadataRequest(topics=[]), 12)
@@ -53,7 +53,7 @@ def test_listeners_for_clients_and_brokers() -> None:
         1: {**common, "listeners": "OUT://n1:9092,IN://n1:9192,CTL://n1:9093"},
         2: {**common, "listeners": "OUT://n2:9092,IN://n2:9192"},
     }
-    assert run(story, None, TWO, own) == ({9192}, {9092})
+    assert run(scenario, None, TWO, own) == ({9192}, {9092})
 
 
 async def _ping(client: Client) -> bool:
@@ -69,12 +69,12 @@ async def _ping(client: Client) -> bool:
 @pytest.mark.settings("connections.max.idle.ms")
 @pytest.mark.parametrize("idle_ms", [2000, 20_000])
 def test_idle_connections_are_closed(idle_ms: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         assert await _ping(world.client)
         await world.rest(10_000)
         return len(world.cluster.network.host("client").ends)
 
-    assert run(story, {"connections.max.idle.ms": str(idle_ms)}) == (0 if idle_ms == 2000 else 1)
+    assert run(scenario, {"connections.max.idle.ms": str(idle_ms)}) == (0 if idle_ms == 2000 else 1)
 
 
 class Peer:
@@ -141,12 +141,12 @@ def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyP
         "max.connections.per.ip.overrides": "10.0.0.9:7",
     }
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         for name, text in changes.items():
             assert await world.alter(name, text) == 0, name
 
     monkeypatch.setattr(node_listeners, "ConnectionQuotas", Quotas)
-    run(story, {"quota.window.num": "4", "quota.window.size.seconds": "5"})
+    run(scenario, {"quota.window.num": "4", "quota.window.size.seconds": "5"})
     assert seen[0] == (4, 5000)
     assert seen[-1].broker == ConnectionLimit(1001, 1002)
     assert (seen[-1].per_address, seen[-1].overrides) == (1003, {"10.0.0.9": 7})
@@ -154,38 +154,38 @@ def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyP
 
 @pytest.mark.settings("max.request.partition.size.limit")
 def test_pages_of_partitions() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t", 5)
         row = DescribeTopicPartitionsRequest.TopicRequest(name="t")
         answer = await world.ask(DescribeTopicPartitionsRequest(topics=[row], response_partition_limit=2000), 0)
         return sum(len(topic.partitions) for topic in answer.topics)
 
-    assert run(story, {"max.request.partition.size.limit": "2"}) == 2
-    assert run(story, {"max.request.partition.size.limit": "2000"}) == 5
+    assert run(scenario, {"max.request.partition.size.limit": "2"}) == 2
+    assert run(scenario, {"max.request.partition.size.limit": "2000"}) == 5
 
 
 @pytest.mark.settings("max.incremental.fetch.session.cache.slots")
 @pytest.mark.parametrize("slots", [0, 10])
 def test_sessions_have_slots(slots: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.create_topic("t")
         row = FetchRequest.FetchTopic
         topic = row(topic="t", partitions=[row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=99)])
         fetch = FetchRequest(max_wait_ms=0, min_bytes=0, topics=[topic], session_epoch=0)
         return sum([bool((await world.ask(fetch, 12)).session_id) for _ in range(slots + 2)])
 
-    assert run(story, {"max.incremental.fetch.session.cache.slots": str(slots)}) == slots
+    assert run(scenario, {"max.incremental.fetch.session.cache.slots": str(slots)}) == slots
 
 
 @pytest.mark.settings("socket.request.max.bytes")
 def test_the_size_of_a_request() -> None:
-    async def story(world: World) -> Any:
+    async def scenario(world: World) -> Any:
         await world.create_topic("t")
         assert await world.produce("t", b"x" * 1000) == 0
         with pytest.raises(KafkaError):
             await world.produce("t", b"x" * 3000)
 
-    run(story, {"socket.request.max.bytes": "2000"})
+    run(scenario, {"socket.request.max.bytes": "2000"})
 
 
 @pytest.mark.settings("queued.max.request.bytes")
@@ -198,9 +198,9 @@ def test_the_memory_of_requests(monkeypatch: pytest.MonkeyPatch) -> None:
             limits.append(limit)
             super().__init__(limit, *rest)
 
-    async def story(world: World) -> None:
+    async def scenario(world: World) -> None:
         pass
 
     monkeypatch.setattr(node_listeners, "RequestMemory", Memory)
-    run(story, {"queued.max.request.bytes": "7000000", "socket.request.max.bytes": "1000000"})
+    run(scenario, {"queued.max.request.bytes": "7000000", "socket.request.max.bytes": "1000000"})
     assert limits == [7_000_000]

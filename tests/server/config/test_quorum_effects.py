@@ -45,12 +45,12 @@ def test_election_timeout() -> None:
 
 @pytest.mark.settings("controller.quorum.fetch.timeout.ms")
 def test_fetch_timeout() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         gone = world.leader()
         world.cluster.machines[gone].cut_power()
         return await _next_leader(world, gone)
 
-    took_ms = [run(story, {"controller.quorum.fetch.timeout.ms": text}, THREE) for text in ("500", "7000")]
+    took_ms = [run(scenario, {"controller.quorum.fetch.timeout.ms": text}, THREE) for text in ("500", "7000")]
     assert took_ms[0] < 2000
     assert 6999 < took_ms[1] < 10000
 
@@ -59,7 +59,7 @@ def test_fetch_timeout() -> None:
 def test_election_backoff() -> None:
     """The leader resigns and names successors; the second of them waits half of the maximum backoff."""
 
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         leader = world.leader()
         first, second = (n for n in world.cluster.machines if n != leader)
         node = world.node(second)
@@ -72,14 +72,14 @@ def test_election_backoff() -> None:
         return raft.state.fetch_deadline_ms - now_ms
 
     name = "controller.quorum.election.backoff.max.ms"
-    assert [run(story, {**PATIENT, name: text}, THREE) for text in ("0", "8000")] == [0, 4000]
+    assert [run(scenario, {**PATIENT, name: text}, THREE) for text in ("0", "8000")] == [0, 4000]
 
 
 @pytest.mark.settings("controller.quorum.request.timeout.ms")
 def test_request_timeout() -> None:
     """A request to a frozen leader is sent again after the timeout."""
 
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         leader = world.leader()
         follower = next(n for n in world.cluster.machines if n != leader)
         world.cluster.machines[leader].freeze()
@@ -89,7 +89,7 @@ def test_request_timeout() -> None:
         return sum(len(world.requests(apis.FETCH, follower, other)) for other in voters)
 
     name = "controller.quorum.request.timeout.ms"
-    asked = [run(story, {**PATIENT, name: text}, THREE) for text in ("1000", "100000")]
+    asked = [run(scenario, {**PATIENT, name: text}, THREE) for text in ("1000", "100000")]
     assert asked[0] >= 3
     assert asked[1] <= 1
 
@@ -98,7 +98,7 @@ def test_request_timeout() -> None:
 def test_retry_backoff() -> None:
     """A stopped leader refuses connections. Measures the time until the next attempt."""
 
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await world.until(lambda: all(len(_controllers(world, node)) == len(THREE) for node in THREE))
         leader = world.leader()
         world.cluster.machines[leader].kill()
@@ -107,7 +107,7 @@ def test_retry_backoff() -> None:
         return len(world.attempts)
 
     name = "controller.quorum.retry.backoff.ms"
-    attempts = [run(story, {**PATIENT, name: text}, THREE) for text in ("50", "5000")]
+    attempts = [run(scenario, {**PATIENT, name: text}, THREE) for text in ("50", "5000")]
     assert attempts[0] > 10 * attempts[1] > 0
 
 
@@ -129,7 +129,7 @@ def _one_to_stop(world: World) -> int:
 
 @pytest.mark.settings("controller.quorum.fetch.max.bytes")
 def test_fetch_max_bytes() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         leader = world.leader()
         behind = _one_to_stop(world)
         world.cluster.machines[behind].kill()
@@ -141,14 +141,14 @@ def test_fetch_max_bytes() -> None:
         return max(len(frame) for _, near, far, frame in world.frames if (near, far) == (f"n{leader}", f"n{behind}"))
 
     name = "controller.quorum.fetch.max.bytes"
-    largest = [run(story, {**PATIENT, name: text}, THREE) for text in ("3000", "1000000")]
+    largest = [run(scenario, {**PATIENT, name: text}, THREE) for text in ("3000", "1000000")]
     assert largest[0] < 4000
     assert largest[1] > 30_000
 
 
 @pytest.mark.settings("controller.quorum.fetch.snapshot.max.bytes")
 def test_snapshots_are_fetched_in_pieces() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         leader = world.leader()
         behind = _one_to_stop(world)
         machine = world.cluster.machines[behind]
@@ -167,7 +167,7 @@ def test_snapshots_are_fetched_in_pieces() -> None:
         "metadata.max.retention.bytes": "1",
     }
     name = "controller.quorum.fetch.snapshot.max.bytes"
-    pieces = [run(story, {**settings, name: text}, THREE) for text in ("1000", "1000000")]
+    pieces = [run(scenario, {**settings, name: text}, THREE) for text in ("1000", "1000000")]
     assert pieces[0] >= 7
     assert pieces[1] == 1
 
@@ -175,7 +175,7 @@ def test_snapshots_are_fetched_in_pieces() -> None:
 @pytest.mark.settings("controller.quorum.auto.join.enable")
 @pytest.mark.parametrize("joins", [True, False])
 def test_auto_join(joins: bool) -> None:
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await world.rest(10_000)
         return sorted(world.node(1).metadata.log.raft.voters.ids)
 
@@ -184,7 +184,7 @@ def test_auto_join(joins: bool) -> None:
         "listeners": "CONTROLLER://n2:9094",
         "controller.quorum.auto.join.enable": str(joins).lower(),
     }
-    assert run(story, quorum, {1: COMBINED, 2: CONTROLLER}, {2: second}) == ([1, 2] if joins else [1])
+    assert run(scenario, quorum, {1: COMBINED, 2: CONTROLLER}, {2: second}) == ([1, 2] if joins else [1])
 
 
 @pytest.mark.settings("controller.quorum.bootstrap.servers", "controller.quorum.voters")
@@ -196,10 +196,10 @@ def test_auto_join(joins: bool) -> None:
     ],
 )
 def test_a_broker_finds_the_quorum(quorum: dict[str, str]) -> None:
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         return sorted(world.node(2).metadata.image.cluster.brokers)
 
-    assert run(story, quorum, {1: COMBINED, 2: BROKER}) == [1, 2]
+    assert run(scenario, quorum, {1: COMBINED, 2: BROKER}) == [1, 2]
 
 
 # -- the metadata log --
@@ -212,56 +212,56 @@ def _snapshots(world: World) -> list[Any]:
 
 @pytest.mark.settings("metadata.max.idle.interval.ms")
 def test_idle_interval() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         before = world.image.offset
         await world.rest(10_000)
         return world.image.offset - before
 
     name = "metadata.max.idle.interval.ms"
-    assert 9 <= run(story, {name: "1000"}) <= 11
-    assert run(story, {name: "0"}) == 0
+    assert 9 <= run(scenario, {name: "1000"}) <= 11
+    assert run(scenario, {name: "0"}) == 0
 
 
 @pytest.mark.settings("metadata.log.segment.ms")
 def test_segments_of_the_metadata_log_by_time() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _grow(world, 20)
         return len(world.node().metadata.log.log.segments)
 
-    assert run(story, {"metadata.log.segment.ms": "20"}) > 3
-    assert run(story, {"metadata.log.segment.ms": "100000"}) == 1
+    assert run(scenario, {"metadata.log.segment.ms": "20"}) > 3
+    assert run(scenario, {"metadata.log.segment.ms": "100000"}) == 1
 
 
 @pytest.mark.settings("metadata.log.segment.bytes")
 def test_segments_of_the_metadata_log_by_size() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _grow(world, 5, 64, 32000)
         return len(world.node().metadata.log.log.segments)
 
-    assert run(story, {"metadata.log.segment.bytes": str(8 << 20)}) == 2
-    assert run(story, {"metadata.log.segment.bytes": str(16 << 20)}) == 1
+    assert run(scenario, {"metadata.log.segment.bytes": str(8 << 20)}) == 2
+    assert run(scenario, {"metadata.log.segment.bytes": str(16 << 20)}) == 1
 
 
 @pytest.mark.settings("metadata.log.max.record.bytes.between.snapshots", "metadata.log.max.snapshot.interval.ms")
 def test_snapshots_by_size_and_by_time() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _grow(world, 30)
         return len(_snapshots(world))
 
     by_size, by_time = "metadata.log.max.record.bytes.between.snapshots", "metadata.log.max.snapshot.interval.ms"
-    assert run(story, {by_size: "10000", by_time: "0"}) >= 2
-    assert run(story, {by_time: "50"}) >= 2
-    assert run(story, {by_time: "0"}) == 1
+    assert run(scenario, {by_size: "10000", by_time: "0"}) >= 2
+    assert run(scenario, {by_time: "50"}) >= 2
+    assert run(scenario, {by_time: "0"}) == 1
 
 
 @pytest.mark.settings("metadata.max.retention.bytes", "metadata.max.retention.ms")
 def test_snapshots_are_deleted_by_size_and_age() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await _grow(world, 60)
         return len(_snapshots(world))
 
     often = {"metadata.log.max.record.bytes.between.snapshots": "10000"}
-    kept = run(story, often)
+    kept = run(scenario, often)
     assert kept >= 4
-    assert run(story, {**often, "metadata.max.retention.bytes": "20000"}) < kept
-    assert run(story, {**often, "metadata.max.retention.ms": "20"}) < kept
+    assert run(scenario, {**often, "metadata.max.retention.bytes": "20000"}) < kept
+    assert run(scenario, {**often, "metadata.max.retention.ms": "20"}) < kept

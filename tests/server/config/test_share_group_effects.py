@@ -61,17 +61,17 @@ async def assignment_ms(world: World) -> float:
 @pytest.mark.settings("group.share.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         return await session_ms(world)
 
-    assert timeout_ms <= run(story, {"group.share.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
+    assert timeout_ms <= run(scenario, {"group.share.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
 @pytest.mark.settings("share.assignment.interval.ms", "share.heartbeat.interval.ms", of="group")
 @pytest.mark.settings("share.session.timeout.ms", of="group")
 def test_the_settings_of_a_group() -> None:
-    async def story(world: World) -> tuple[int, float, float]:
+    async def scenario(world: World) -> tuple[int, float, float]:
         await ready(world)
         values = {
             "share.session.timeout.ms": "48000",
@@ -84,7 +84,7 @@ def test_the_settings_of_a_group() -> None:
         interval_ms = (await world.ask(join(), 1)).heartbeat_interval_ms
         return interval_ms, took_ms, await session_ms(world)
 
-    interval_ms, assigned_ms, left_ms = run(story)
+    interval_ms, assigned_ms, left_ms = run(scenario)
     assert interval_ms == 7000
     assert 4000 <= assigned_ms < 4300
     assert 48000 <= left_ms <= 49000
@@ -115,32 +115,32 @@ def test_limits_for_groups(limit: str, value: int, expected: int) -> None:
 
 @pytest.mark.settings("group.share.heartbeat.interval.ms")
 def test_the_heartbeat_interval() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         return int((await world.ask(join(), 1)).heartbeat_interval_ms)
 
-    assert run(story, {"group.share.heartbeat.interval.ms": "6000"}) == 6000
+    assert run(scenario, {"group.share.heartbeat.interval.ms": "6000"}) == 6000
 
 
 @pytest.mark.settings("group.share.assignment.interval.ms")
 def test_the_assignment_interval() -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         assert await world.alter("group.share.assignment.interval.ms", "3000") == 0
         return await assignment_ms(world)
 
-    assert 3000 <= run(story) < 3300
+    assert 3000 <= run(scenario) < 3300
 
 
 @pytest.mark.settings("group.share.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         assert (await world.ask(join("a"), 1)).error_code == 0
         return int((await world.ask(join("b"), 1)).error_code)
 
-    assert run(story, {"group.share.max.size": size}) == code
+    assert run(scenario, {"group.share.max.size": size}) == code
 
 
 @pytest.mark.settings("group.share.assignors")
@@ -154,7 +154,7 @@ def test_the_assignor(name: str) -> None:
 def test_the_level_of_share_version() -> None:
     """Without the feature the cluster has no share groups."""
 
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await ready(world)
         codes = [(await world.ask(join(), 1)).error_code]
         update = UpdateFeaturesRequest.FeatureUpdateKey(feature="share.version", max_version_level=0, upgrade_type=2)
@@ -162,4 +162,4 @@ def test_the_level_of_share_version() -> None:
         await world.until(lambda: "share.version" not in world.image.features)
         return [*codes, (await world.ask(join(), 1)).error_code, (await described(world)).error_code]
 
-    assert run(story) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]
+    assert run(scenario) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]

@@ -80,28 +80,28 @@ async def assignment_ms(world: World) -> float:
 @pytest.mark.settings("group.streams.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         return await session_ms(world)
 
-    assert timeout_ms <= run(story, {"group.streams.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
+    assert timeout_ms <= run(scenario, {"group.streams.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
 @pytest.mark.settings("group.streams.assignment.interval.ms")
 @pytest.mark.parametrize("interval_ms", [0, 3000])
 def test_the_assignment_interval(interval_ms: int) -> None:
-    async def story(world: World) -> float:
+    async def scenario(world: World) -> float:
         await ready(world)
         assert await world.alter("group.streams.assignment.interval.ms", str(interval_ms)) == 0
         return await assignment_ms(world)
 
-    assert interval_ms <= run(story, NO_DELAY) < interval_ms + 300
+    assert interval_ms <= run(scenario, NO_DELAY) < interval_ms + 300
 
 
 @pytest.mark.settings("group.streams.initial.rebalance.delay.ms")
 @pytest.mark.parametrize("delay_ms", [1000, 4000])
 def test_the_first_members_wait(delay_ms: int) -> None:
-    async def story(world: World) -> tuple[list[int], float]:
+    async def scenario(world: World) -> tuple[list[int], float]:
         await ready(world)
         since_ms, answer = world.now_ms, await world.ask(join(), 1)
         status = [status.status_code for status in answer.status]
@@ -110,7 +110,7 @@ def test_the_first_members_wait(delay_ms: int) -> None:
             answer = await world.ask(beat("a", answer.member_epoch), 1)
         return status, world.now_ms - since_ms
 
-    status, took_ms = run(story, {"group.streams.initial.rebalance.delay.ms": str(delay_ms)})
+    status, took_ms = run(scenario, {"group.streams.initial.rebalance.delay.ms": str(delay_ms)})
     assert status == [DELAYED]
     assert delay_ms <= took_ms < delay_ms + 300
 
@@ -118,7 +118,7 @@ def test_the_first_members_wait(delay_ms: int) -> None:
 @pytest.mark.settings("group.streams.acceptable.recovery.lag")
 @pytest.mark.settings("group.streams.heartbeat.interval.ms", "group.streams.task.offset.interval.ms")
 def test_values_in_responses() -> None:
-    async def story(world: World) -> tuple[int, int, int]:
+    async def scenario(world: World) -> tuple[int, int, int]:
         await ready(world)
         answer = await world.ask(join(), 1)
         return answer.acceptable_recovery_lag, answer.heartbeat_interval_ms, answer.task_offset_interval_ms
@@ -128,18 +128,18 @@ def test_values_in_responses() -> None:
         "group.streams.heartbeat.interval.ms": "6000",
         "group.streams.task.offset.interval.ms": "16000",
     }
-    assert run(story, settings) == (7, 6000, 16000)
+    assert run(scenario, settings) == (7, 6000, 16000)
 
 
 @pytest.mark.settings("group.streams.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
-    async def story(world: World) -> tuple[int, int]:
+    async def scenario(world: World) -> tuple[int, int]:
         await ready(world)
         assert (await world.ask(join("a"), 1)).error_code == 0
         return (await world.ask(join("b"), 1)).error_code, (await world.ask(join("a"), 1)).error_code
 
-    assert run(story, {"group.streams.max.size": size}) == (code, errors.NONE)
+    assert run(scenario, {"group.streams.max.size": size}) == (code, errors.NONE)
 
 
 async def standbys(world: World) -> int:
@@ -156,34 +156,34 @@ async def standbys(world: World) -> int:
 @pytest.mark.settings("group.streams.num.standby.replicas")
 @pytest.mark.parametrize("count", [0, 2])
 def test_standbys(count: int) -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         return await standbys(world)
 
     settings = {"group.streams.num.standby.replicas": str(count), "group.streams.assignment.interval.ms": "0"}
-    assert run(story, {**NO_DELAY, **settings}) == count
+    assert run(scenario, {**NO_DELAY, **settings}) == count
 
 
 @pytest.mark.settings("group.streams.rack.aware.assignment.tags")
 def test_required_tags() -> None:
-    async def story(world: World) -> list[str]:
+    async def scenario(world: World) -> list[str]:
         await ready(world)
         answer = await world.ask(join(client_tags=[KeyValue(key="zone", value="1")]), 1)
         return [status.status_detail for status in answer.status if status.status_code == MISSING_TAGS]
 
-    (detail,) = run(story, {"group.streams.rack.aware.assignment.tags": "zone,cluster"})
+    (detail,) = run(scenario, {"group.streams.rack.aware.assignment.tags": "zone,cluster"})
     assert "[cluster]" in detail
 
 
 @pytest.mark.settings("group.streams.assignors")
 def test_assignors() -> None:
-    async def story(world: World) -> str:
+    async def scenario(world: World) -> str:
         await ready(world)
         await world.ask(join(), 1)
         return str((await described(world)).assignor_name)
 
     name = "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor"
-    assert run(story, {"group.streams.assignors": name}) == "sticky"
+    assert run(scenario, {"group.streams.assignors": name}) == "sticky"
     with pytest.raises(ConfigError, match=r"group\.streams\.assignors"):
         BrokerConfig.load(overrides={"group.streams.assignors": "com.example.Mine"}, environ={})
 
@@ -233,7 +233,7 @@ def test_the_settings_of_a_group() -> None:
         "streams.task.offset.interval.ms": "17000",
     }
 
-    async def story(world: World) -> tuple[Any, int, float]:
+    async def scenario(world: World) -> tuple[Any, int, float]:
         await ready(world)
         for name, value in own.items():
             assert await world.alter(name, value, GROUP, "g") == 0
@@ -242,7 +242,7 @@ def test_the_settings_of_a_group() -> None:
             await world.ask(beat(member.member_id, -1), 1)
         return answer, count, await session_ms(world, STATEFUL)
 
-    answer, count, took_ms = run(story)
+    answer, count, took_ms = run(scenario)
     assert (answer.acceptable_recovery_lag, answer.heartbeat_interval_ms) == (8, 7000)
     assert (answer.member_epoch, answer.task_offset_interval_ms, count) == (2, 17000, 1)
     assert [status.status_code for status in answer.status] == [MISSING_INTERNAL, MISSING_TAGS]
@@ -252,7 +252,7 @@ def test_the_settings_of_a_group() -> None:
 def test_the_level_of_streams_version() -> None:
     """Without the feature the cluster has no streams groups."""
 
-    async def story(world: World) -> list[int]:
+    async def scenario(world: World) -> list[int]:
         await ready(world)
         codes = [(await world.ask(join(), 1)).error_code]
         update = UpdateFeaturesRequest.FeatureUpdateKey(feature="streams.version", max_version_level=0, upgrade_type=2)
@@ -260,12 +260,12 @@ def test_the_level_of_streams_version() -> None:
         await world.until(lambda: "streams.version" not in world.image.features)
         return [*codes, (await world.ask(join(), 1)).error_code, (await described(world)).error_code]
 
-    assert run(story) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]
+    assert run(scenario) == [errors.NONE, errors.UNSUPPORTED_VERSION, errors.UNSUPPORTED_VERSION]
 
 
 def test_rebalance_protocols() -> None:
-    async def story(world: World) -> int:
+    async def scenario(world: World) -> int:
         await ready(world)
         return int((await world.ask(join(), 1)).error_code)
 
-    assert run(story, {"group.coordinator.rebalance.protocols": "classic,consumer"}) == errors.UNSUPPORTED_VERSION
+    assert run(scenario, {"group.coordinator.rebalance.protocols": "classic,consumer"}) == errors.UNSUPPORTED_VERSION

@@ -158,7 +158,7 @@ async def test_an_address_that_other_clients_of_the_host_reach(
 
 @pytest.mark.parametrize(("is_dead", "count"), [(False, 1), (True, 0)])
 def test_look_ups_because_of_a_dead_broker_cause_no_hint(caplog, is_dead, count):
-    async def story(world):
+    async def scenario(world):
         await world.create_topic("t", partitions=3, replicas=1)
         if is_dead:
             world.cluster.machines[3].kill()
@@ -168,5 +168,5 @@ def test_look_ups_because_of_a_dead_broker_cause_no_hint(caplog, is_dead, count)
             hint.found_topics(context, [world.image.topics.by_name["t"]])
             await world.rest(500)
 
-    run(story, {"broker.session.timeout.ms": "9000"}, {1: COMBINED, 2: BROKER, 3: BROKER})
+    run(scenario, {"broker.session.timeout.ms": "9000"}, {1: COMBINED, 2: BROKER, 3: BROKER})
     assert len(hints(caplog)) == count

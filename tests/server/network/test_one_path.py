@@ -24,8 +24,8 @@ from tests.sim.sim_cluster import BROKER, COMBINED, CONTROLLER, SimCluster
 from tests.sim.sim_restarts import until
 
 
-def run(story, layout=None, **settings):
-    """Call `story(broker)` with the last node of a running cluster."""
+def run(scenario, layout=None, **settings):
+    """Call `scenario(broker)` with the last node of a running cluster."""
     cluster = SimCluster(1, layout or {1: COMBINED}, {"metadata.max.idle.interval.ms": "0", **settings})
     machines = list(cluster.machines.values())
 
@@ -33,7 +33,7 @@ def run(story, layout=None, **settings):
         for machine in machines:
             machine.start()
         await until(lambda: all(machine.is_serving for machine in machines))
-        await story(machines[-1].node.broker)
+        await scenario(machines[-1].node.broker)
 
     try:
         cluster.loop.run_until_complete(whole())
@@ -108,20 +108,20 @@ def test_every_api(sender, responds):
         # As on a socket, the timeout of a forwarded request becomes a response with an error for each item.
         return "REQUEST_TIMED_OUT" if is_forwarded and type(result) is type(response) else repr(result)
 
-    async def story(broker):
+    async def scenario(broker):
         served = served_apis(listener)
         outcomes = await asyncio.gather(*(outcome(broker, api) for api in served))
         expected = "the handler's response" if responds else "REQUEST_TIMED_OUT"
         assert len(served) > 30
         assert {api.name: each for api, each in zip(served, outcomes, strict=True) if each != expected} == {}
 
-    run(story)
+    run(scenario)
 
 
 @pytest.mark.parametrize("layout", [{1: COMBINED}, {1: CONTROLLER, 2: BROKER}], ids=["same node", "another node"])
 @pytest.mark.parametrize("client_of", [http_user, control])
 def test_the_controller_protects_topics_from_requests_inside_a_broker(client_of, layout):
-    async def story(broker):
+    async def scenario(broker):
         client = client_of(broker)
         await broker.runtime.steps.begin(client.run(topics.create_topic("t")))
         with pytest.raises(KafkaError) as raised:
@@ -129,11 +129,11 @@ def test_the_controller_protects_topics_from_requests_inside_a_broker(client_of,
         assert raised.value.code == errors.TOPIC_DELETION_DISABLED
         await until(lambda: "t" in broker.metadata.image.topics.by_name)
 
-    run(story, layout, **{"delete.topic.enable": "false"})
+    run(scenario, layout, **{"delete.topic.enable": "false"})
 
 
 def test_closing_a_channel_fails_its_requests_to_the_same_broker():
-    async def story(broker):
+    async def scenario(broker):
         route, channel = find_route(apis.METADATA, apis.BROKER), broker.brokers.open(1, "klamm-node-test", 60_000)
         with mock.patch.object(route, "handle", return_value=Reply()) as handle:
             reply = channel.send(route.request(), 9)
@@ -141,4 +141,4 @@ def test_closing_a_channel_fails_its_requests_to_the_same_broker():
         channel.close()
         assert (reply.error.code, handle.call_args.args[1].api_version) == (errors.NETWORK_EXCEPTION, 9)
 
-    run(story)
+    run(scenario)

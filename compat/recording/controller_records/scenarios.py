@@ -17,8 +17,8 @@ PREFERRED, UNCLEAN = 0, 1
 UNKNOWN_TOPIC = bytes(15) + b"\x07"
 
 
-class Story(NamedTuple):
-    """`settings` are the controller's besides those of every story."""
+class Scenario(NamedTuple):
+    """`settings` are the controller's besides those of every scenario."""
 
     tell: Callable[[Recorder], None]
     settings: Mapping[str, str]
@@ -395,13 +395,13 @@ def timers(r: Recorder) -> None:
     r.steps[-1]["timer"] = "elect-unclean"
 
 
-STORIES: Mapping[str, Story] = {
-    "brokers": Story(metadata, {}),
-    "without_elr": Story(without_elr, {}),
-    "directories": Story(directories, {}),
-    "placement": Story(placement, {}),
-    "operations": Story(operations, {}),
-    "timers": Story(
+SCENARIOS: Mapping[str, Scenario] = {
+    "brokers": Scenario(metadata, {}),
+    "without_elr": Scenario(without_elr, {}),
+    "directories": Scenario(directories, {}),
+    "placement": Scenario(placement, {}),
+    "operations": Scenario(operations, {}),
+    "timers": Scenario(
         timers,
         {
             "auto.leader.rebalance.enable": "true",

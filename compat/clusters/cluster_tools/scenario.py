@@ -38,7 +38,7 @@ class Step(NamedTuple):
     err: tuple[str, ...]
 
 
-class Story:
+class Scenario:
     """The steps so far. `directory` holds the files that tools are given; `expected` are the steps of real Kafka."""
 
     def __init__(self, cluster: ClusterTarget, tools: Tools, directory: Path, expected: Sequence[Step] = ()) -> None:
@@ -107,7 +107,7 @@ class Story:
         return not self._expected or self._expected[number : number + 1] == [step]
 
     def note(self, line: str, run: Run, out: str) -> None:
-        """Note what a tool printed in a form of the story's own."""
+        """Note what a tool printed in a form of the scenario's own."""
         names = Names(self.cluster, self.directory)
         self.steps.append(Step(line, run.status, normal(out, names), normal(run.err, names)))
 
@@ -119,7 +119,7 @@ class Story:
         """Wait for the cluster."""
         wait_until(is_so, f"{self.cluster.name}: {what}", timeout_s=SETTLE_TIMEOUT_S)
 
-    # -- what stories need to know --
+    # -- what scenarios need to know --
 
     def file(self, name: str, content: Any) -> Path:
         """A file for a tool: text, or what becomes JSON."""

@@ -21,7 +21,7 @@ PATIENCE_S: Final = 200.0
 _KLAMM: Final = (sys.executable, "-m", "klamm")
 
 
-class Journey:
+class HandOverScenario:
     """`servers` and `nodes` are those of the last hand-over. `access`: the options of an administrator."""
 
     def __init__(self, folder: Path, options: Sequence[str]) -> None:
@@ -111,9 +111,9 @@ def _signal(nodes: list[NewNode], number: int) -> None:
 
 
 @contextmanager
-def journey(folder: Path, *options: str) -> Iterator[Journey]:
+def hand_over_scenario(folder: Path, *options: str) -> Iterator[HandOverScenario]:
     """It begins with `klamm start` and these options."""
-    cluster = Journey(folder, options)
+    cluster = HandOverScenario(folder, options)
     try:
         cluster.start_first()
         yield cluster

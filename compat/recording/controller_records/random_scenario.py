@@ -17,7 +17,7 @@ _TOPICS_MAX = 10
 SETTINGS = {"broker.session.timeout.ms": "1500"}
 
 
-class RandomStory:
+class RandomScenario:
     """`tell` plays `steps` draws; one draw may be several requests, or none when it does not fit."""
 
     def __init__(self, recorder: Recorder, seed: int) -> None:

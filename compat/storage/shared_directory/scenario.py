@@ -42,7 +42,7 @@ class Row(NamedTuple):
         return not self.differences and not self.faults
 
 
-class Story:
+class Scenario:
     """One directory, from its making on."""
 
     def __init__(self, directory: Path, tools: Tools, seed: int, size: int = 1) -> None:
@@ -120,13 +120,13 @@ class Story:
         ]
 
 
-def tell(story: Story, first: str, kill: bool, turns: Sequence[Turn], on_row: Callable[[Row], None]) -> bool:
-    """A whole story; whether all was equal and valid."""
-    on_row(story.make(first, kill))
-    on_row(story.copies("kafka", "klamm"))
+def tell(scenario: Scenario, first: str, kill: bool, turns: Sequence[Turn], on_row: Callable[[Row], None]) -> bool:
+    """A whole scenario; whether all was equal and valid."""
+    on_row(scenario.make(first, kill))
+    on_row(scenario.copies("kafka", "klamm"))
     for turn in turns:
-        on_row(story.turn(turn))
-    on_row(story.turn(Turn("klamm" if first == "kafka" else "kafka", False), end_open=True))
-    on_row(story.turn(Turn(first, True)))
-    on_row(story.copies("kafka", "klamm"))
-    return all(row.is_good for row in story.rows)
+        on_row(scenario.turn(turn))
+    on_row(scenario.turn(Turn("klamm" if first == "kafka" else "kafka", False), end_open=True))
+    on_row(scenario.turn(Turn(first, True)))
+    on_row(scenario.copies("kafka", "klamm"))
+    return all(row.is_good for row in scenario.rows)
