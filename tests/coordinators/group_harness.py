@@ -122,8 +122,8 @@ def result(answer: Any) -> Any:
 class Member:
     """One client: keeps its member id and generation as a consumer does."""
 
-    def __init__(self, lab: GroupHarness, group: str = "g", instance: str | None = None, **fields: Any) -> None:
-        self.lab, self.group, self.instance = lab, group, instance
+    def __init__(self, harness: GroupHarness, group: str = "g", instance: str | None = None, **fields: Any) -> None:
+        self.harness, self.group, self.instance = harness, group, instance
         self.id = ""
         self.generation = -1
         self.version = fields.pop("version", 9)
@@ -150,7 +150,7 @@ class Member:
                 for name, metadata in self.protocols.items()
             ],
         )
-        self.joining = self.lab.coordinator.join(self.lab.context(11, self.version, self.client_id), request)
+        self.joining = self.harness.coordinator.join(self.harness.context(11, self.version, self.client_id), request)
         return self.joining
 
     def join(self) -> Member:
@@ -186,7 +186,7 @@ class Member:
             ],
             **fields,
         )
-        self.syncing = self.lab.coordinator.sync(request)
+        self.syncing = self.harness.coordinator.sync(request)
         return self.syncing
 
     def synced(self) -> SyncGroupResponse:
@@ -201,15 +201,15 @@ class Member:
             "group_instance_id": self.instance,
             **fields,
         }
-        code: int = result(self.lab.coordinator.heartbeat(HeartbeatRequest(**values))).error_code
+        code: int = result(self.harness.coordinator.heartbeat(HeartbeatRequest(**values))).error_code
         return code
 
     def leave(self) -> LeaveGroupResponse:
-        return self.lab.leave(self.group, (self.id, self.instance))
+        return self.harness.leave(self.group, (self.id, self.instance))
 
     def commit(self, offset: int, topic: str = "t", partition: int = 0, **fields: Any) -> int:
         """Commit one offset; its error code."""
-        return self.lab.commit(
+        return self.harness.commit(
             self.group,
             offset,
             topic,

@@ -10,19 +10,19 @@ from tests.coordinators.group_harness import SETTINGS, GroupHarness, subscriptio
 
 
 @pytest.fixture
-async def lab() -> GroupHarness:
+async def harness() -> GroupHarness:
     return GroupHarness()
 
 
-async def test_one_member_from_join_to_leave(lab: GroupHarness) -> None:
-    member = lab.member()
+async def test_one_member_from_join_to_leave(harness: GroupHarness) -> None:
+    member = harness.member()
     first = member.ask_join()
     assert first.error_code == errors.MEMBER_ID_REQUIRED
     assert first.member_id.startswith("client-")
     member.id = first.member_id
     member.ask_join()
     assert member.waits
-    lab.advance(0)
+    harness.advance(0)
     response = member.joined()
     assert (response.generation_id, response.leader, response.member_id) == (1, member.id, member.id)
     assert (response.protocol_type, response.protocol_name) == ("consumer", "range")
@@ -31,18 +31,18 @@ async def test_one_member_from_join_to_leave(lab: GroupHarness) -> None:
     assert (member.synced().error_code, member.synced().assignment) == (0, b"mine")
     assert member.heartbeat() == 0
     assert member.commit(42) == 0
-    assert lab.offsets("g") == {("t", 0): 42}
+    assert harness.offsets("g") == {("t", 0): 42}
     assert member.leave().members[0].error_code == 0
-    assert lab.describe("g").group_state == "Empty"
+    assert harness.describe("g").group_state == "Empty"
     assert member.heartbeat() == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_records_of_a_first_generation(lab: GroupHarness) -> None:
-    member = lab.member()
-    lab.stable(member)
+async def test_records_of_a_first_generation(harness: GroupHarness) -> None:
+    member = harness.member()
+    harness.stable(member)
     member.commit(7)
     member.leave()
-    written = lab.partition.records()
+    written = harness.partition.records()
     assert [(type(r.key), r.version) for r in written] == [
         (GroupMetadataKey, 3),
         (GroupMetadataKey, 3),
@@ -75,9 +75,9 @@ async def test_records_of_a_first_generation(lab: GroupHarness) -> None:
     )
 
 
-async def test_second_member_rebalances_the_first(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
-    lab.stable(first)
+async def test_second_member_rebalances_the_first(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
+    harness.stable(first)
     second.join()
     assert second.waits
     assert first.heartbeat() == errors.REBALANCE_IN_PROGRESS
@@ -93,30 +93,30 @@ async def test_second_member_rebalances_the_first(lab: GroupHarness) -> None:
 
 
 async def test_initial_delay_gathers_members() -> None:
-    lab = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
-    first, second = lab.member().join(), lab.member()
-    lab.advance(2000)
+    harness = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
+    first, second = harness.member().join(), harness.member()
+    harness.advance(2000)
     second.join()
-    lab.advance(1000)
+    harness.advance(1000)
     assert first.waits  # the second join has prolonged it
-    lab.advance(3000)
+    harness.advance(3000)
     assert first.joined().generation_id == second.joined().generation_id == 1
 
 
 async def test_initial_delay_ends_with_the_rebalance_timeout() -> None:
-    lab = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
-    first = lab.member(rebalance_timeout_ms=7000).join()
+    harness = GroupHarness(SETTINGS._replace(initial_rebalance_delay_ms=3000))
+    first = harness.member(rebalance_timeout_ms=7000).join()
     for _ in range(3):
-        lab.member(rebalance_timeout_ms=7000).join()
-        lab.advance(2999)
+        harness.member(rebalance_timeout_ms=7000).join()
+        harness.advance(2999)
     assert not first.waits
 
 
-async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
-    lab.stable(first, second)
+async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
+    harness.stable(first, second)
     for _ in range(3):
-        lab.advance(4000)
+        harness.advance(4000)
         first.heartbeat()
     assert first.heartbeat() == errors.REBALANCE_IN_PROGRESS
     first.join()
@@ -124,29 +124,33 @@ async def test_member_without_heartbeats_is_removed_and_the_others_rebalance(lab
     assert second.heartbeat() == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_member_that_does_not_rejoin_is_removed(lab: GroupHarness) -> None:
-    first, second, third = lab.member(rebalance_timeout_ms=8000), lab.member(rebalance_timeout_ms=8000), lab.member()
-    lab.stable(first, second)
+async def test_member_that_does_not_rejoin_is_removed(harness: GroupHarness) -> None:
+    first, second, third = (
+        harness.member(rebalance_timeout_ms=8000),
+        harness.member(rebalance_timeout_ms=8000),
+        harness.member(),
+    )
+    harness.stable(first, second)
     third.rebalance_timeout_ms = 8000
     third.join()
     first.join()
-    lab.advance(7999)
+    harness.advance(7999)
     second.heartbeat()
     assert third.waits
-    lab.advance(1)
+    harness.advance(1)
     assert {m.member_id for m in first.joined().members} == {first.id, third.joined().member_id}
 
 
-async def test_group_survives_a_restart(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
-    lab.stable(first, second)
+async def test_group_survives_a_restart(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
+    harness.stable(first, second)
     first.commit(5)
-    lab.restart()
+    harness.restart()
     assert first.heartbeat() == second.heartbeat() == 0
-    assert lab.offsets("g") == {("t", 0): 5}
+    assert harness.offsets("g") == {("t", 0): 5}
     second.ask_sync()
     assert second.synced().assignment == second.id.encode()
-    lab.advance(9999)
-    assert lab.describe("g").group_state == "Stable"
-    lab.advance(1)
-    assert lab.describe("g").group_state == "Empty"
+    harness.advance(9999)
+    assert harness.describe("g").group_state == "Stable"
+    harness.advance(1)
+    assert harness.describe("g").group_state == "Empty"

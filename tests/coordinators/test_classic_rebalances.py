@@ -10,7 +10,7 @@ from tests.coordinators.group_harness import GroupHarness, Member, result, subsc
 
 
 @pytest.fixture
-async def lab() -> GroupHarness:
+async def harness() -> GroupHarness:
     return GroupHarness()
 
 
@@ -30,14 +30,14 @@ def rebalance(leader: Member, followers: list[Member], assignments: dict[str, by
     return [member.synced().assignment for member in (leader, *followers)]
 
 
-async def test_eager_members_join_and_leave_one_by_one(lab: GroupHarness) -> None:
+async def test_eager_members_join_and_leave_one_by_one(harness: GroupHarness) -> None:
     members: list[Member] = []
     for generation in range(1, 6):
-        members.append(lab.member().join())
+        members.append(harness.member().join())
         for member in members[:-1]:
             assert member.heartbeat() == errors.REBALANCE_IN_PROGRESS
             member.join()
-        lab.advance(0)
+        harness.advance(0)
         assert {m.joined().generation_id for m in members} == {generation}
         leader = next(m for m in members if m.id == m.joined().leader)
         assert {m.member_id for m in leader.joined().members} == {m.id for m in members}
@@ -51,14 +51,14 @@ async def test_eager_members_join_and_leave_one_by_one(lab: GroupHarness) -> Non
         assert {m.joined().error_code for m in members} == {0}
         leader = next(m for m in members if m.id == m.joined().leader)
         rebalance(leader, [m for m in members if m is not leader], {})
-    assert lab.describe("g").group_state == "Stable"
+    assert harness.describe("g").group_state == "Stable"
 
 
-async def test_cooperative_members_hand_partitions_over_in_two_rebalances(lab: GroupHarness) -> None:
+async def test_cooperative_members_hand_partitions_over_in_two_rebalances(harness: GroupHarness) -> None:
     """KIP-429: the first revokes partitions, their owner rejoins at once, and the second assigns them."""
-    first = lab.member(protocols={"cooperative-sticky": owning()})
-    second = lab.member(protocols={"cooperative-sticky": owning()})
-    lab.stable(first)
+    first = harness.member(protocols={"cooperative-sticky": owning()})
+    second = harness.member(protocols={"cooperative-sticky": owning()})
+    harness.stable(first)
     second.join()
     assert first.heartbeat() == errors.REBALANCE_IN_PROGRESS
     first.protocols = {"cooperative-sticky": owning(0, 1)}
@@ -75,10 +75,10 @@ async def test_cooperative_members_hand_partitions_over_in_two_rebalances(lab: G
     assert first.generation == 3
 
 
-async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
-    lab.stable(first, second)
-    leader_id = lab.shard.groups["g"].leader_id
+async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
+    harness.stable(first, second)
+    leader_id = harness.shard.groups["g"].leader_id
     follower = second if leader_id == first.id else first
     looking = result(follower.ask_join())
     assert (looking.generation_id, looking.members, looking.leader) == (1, [], leader_id)
@@ -87,9 +87,9 @@ async def test_a_follower_starts_a_rebalance_only_if_its_metadata_has_changed(la
     assert follower.waits
 
 
-async def test_repeated_joins_and_syncs_get_the_same_response(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
-    lab.stable(first)
+async def test_repeated_joins_and_syncs_get_the_same_response(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
+    harness.stable(first)
     second.join()
     lost = second.joining
     second.ask_join()
@@ -113,9 +113,11 @@ async def test_repeated_joins_and_syncs_get_the_same_response(lab: GroupHarness)
         ([("rr", "range"), ("range", "rr")], "rr"),
     ],
 )
-async def test_members_vote_for_the_protocol(lab: GroupHarness, members: list[tuple[str, ...]], chosen: str) -> None:
-    joining = [lab.member(protocols={name: name.encode() for name in names}).join() for names in members]
-    lab.advance(0)
+async def test_members_vote_for_the_protocol(
+    harness: GroupHarness, members: list[tuple[str, ...]], chosen: str
+) -> None:
+    joining = [harness.member(protocols={name: name.encode() for name in names}).join() for names in members]
+    harness.advance(0)
     assert {m.joined().protocol_name for m in joining} == {chosen}
     leader = next(m for m in joining if m.id == m.joined().leader)
     assert {m.metadata for m in leader.joined().members} == {chosen.encode()}
@@ -136,51 +138,51 @@ async def test_members_vote_for_the_protocol(lab: GroupHarness, members: list[tu
         ({"instance": "i"}, None),
     ],
 )
-async def test_which_members_can_join(lab: GroupHarness, fields: dict[str, object], code: int | None) -> None:
-    lab.stable(lab.member(protocols={"range": b"", "sticky": b""}))
-    member = lab.member(**{"protocols": {"sticky": b""}, **fields})
+async def test_which_members_can_join(harness: GroupHarness, fields: dict[str, object], code: int | None) -> None:
+    harness.stable(harness.member(protocols={"range": b"", "sticky": b""}))
+    member = harness.member(**{"protocols": {"sticky": b""}, **fields})
     member.ask_join()
     assert code is None if member.waits else result(member.joining).error_code == code
 
 
-async def test_member_ids_begin_with_the_client_or_instance_id(lab: GroupHarness) -> None:
+async def test_member_ids_begin_with_the_client_or_instance_id(harness: GroupHarness) -> None:
     ids = [
-        lab.member(client_id="app").ask_join().member_id,
-        lab.member(client_id=None).ask_join().member_id,
+        harness.member(client_id="app").ask_join().member_id,
+        harness.member(client_id=None).ask_join().member_id,
     ]
     assert [i[: i.index("-")] for i in ids] == ["app", ""]
-    static = lab.member(instance="box-1").join()
-    lab.advance(0)
+    static = harness.member(instance="box-1").join()
+    harness.advance(0)
     assert static.joined().error_code == 0
     assert static.id.startswith("box-1-") and len(static.id) == len("box-1-") + 36
 
 
-async def test_a_generation_without_members_is_stored(lab: GroupHarness) -> None:
-    member = lab.member()
-    lab.stable(member)
+async def test_a_generation_without_members_is_stored(harness: GroupHarness) -> None:
+    member = harness.member()
+    harness.stable(member)
     member.leave()
-    lab.restart()
-    assert (lab.describe("g").group_state, lab.shard.groups["g"].generation_id) == ("Empty", 2)
-    lab.stable(lab.member())
-    assert lab.shard.groups["g"].generation_id == 3
+    harness.restart()
+    assert (harness.describe("g").group_state, harness.shard.groups["g"].generation_id) == ("Empty", 2)
+    harness.stable(harness.member())
+    assert harness.shard.groups["g"].generation_id == 3
 
 
-async def test_a_group_that_is_too_large_when_loaded_rebalances(lab: GroupHarness) -> None:
-    members = [lab.member() for _ in range(3)]
-    lab.stable(*members)
-    lab.settings = lab.settings._replace(max_size=2)
-    lab.restart()
+async def test_a_group_that_is_too_large_when_loaded_rebalances(harness: GroupHarness) -> None:
+    members = [harness.member() for _ in range(3)]
+    harness.stable(*members)
+    harness.settings = harness.settings._replace(max_size=2)
+    harness.restart()
     assert [m.heartbeat() for m in members] == [errors.REBALANCE_IN_PROGRESS] * 3
     for member in members:
         member.join()
     assert result(members[2].joining).error_code == errors.GROUP_MAX_SIZE_REACHED
 
 
-async def test_a_member_that_leaves_fails_its_pending_join(lab: GroupHarness) -> None:
-    first, second = lab.member(), lab.member()
+async def test_a_member_that_leaves_fails_its_pending_join(harness: GroupHarness) -> None:
+    first, second = harness.member(), harness.member()
     first.join()
     second.join()
-    lab.advance(0)
+    harness.advance(0)
     follower = second if first.joined().leader == first.id else first
     second.joined()
     follower.ask_sync()
@@ -188,8 +190,8 @@ async def test_a_member_that_leaves_fails_its_pending_join(lab: GroupHarness) ->
     assert follower.synced().error_code == errors.UNKNOWN_MEMBER_ID
 
 
-async def test_a_member_with_a_pending_join_can_retry_in_a_full_group(lab: GroupHarness) -> None:
-    full = GroupHarness(lab.settings._replace(max_size=1))
+async def test_a_member_with_a_pending_join_can_retry_in_a_full_group(harness: GroupHarness) -> None:
+    full = GroupHarness(harness.settings._replace(max_size=1))
     member = full.member().join()
     member.ask_join()
     assert member.waits

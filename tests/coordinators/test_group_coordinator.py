@@ -23,41 +23,41 @@ from tests.server.handlers.group_requests import commit, forget, heartbeat, join
 
 
 @pytest.fixture
-async def lab() -> GroupHarness:
+async def harness() -> GroupHarness:
     return GroupHarness()
 
 
-def codes(lab: GroupHarness, group: str) -> dict[str, int]:
+def codes(harness: GroupHarness, group: str) -> dict[str, int]:
     """The error code of each API for `group`."""
-    coordinator: Any = lab.coordinator
-    context = lab.context(11, 9)
+    coordinator: Any = harness.coordinator
+    context = harness.context(11, 9)
     return {
         "join": result(coordinator.join(context, join(group))).error_code,
         "sync": result(coordinator.sync(sync(group, 1, "m"))).error_code,
         "heartbeat": result(coordinator.heartbeat(heartbeat(group, 1, "m"))).error_code,
         "leave": result(coordinator.leave(leave(group, ("m", None)))).error_code,
         "commit": result(coordinator.commit_offsets(context, commit(group))).topics[0].partitions[0].error_code,
-        "fetch": lab.fetch(group).error_code,
+        "fetch": harness.fetch(group).error_code,
         "forget": result(coordinator.delete_offsets(forget(group, []))).error_code,
-        "describe": lab.describe(group).error_code,
+        "describe": harness.describe(group).error_code,
         "delete": result(coordinator.delete_groups([group]))[0].error_code,
     }
 
 
-async def test_a_partition_that_is_not_led(lab: GroupHarness) -> None:
-    lab.coordinator.on_resigned(0)
-    assert set(codes(lab, "g").values()) == {errors.NOT_COORDINATOR}
-    assert result(lab.coordinator.list_groups((), ())).groups == []
+async def test_a_partition_that_is_not_led(harness: GroupHarness) -> None:
+    harness.coordinator.on_resigned(0)
+    assert set(codes(harness, "g").values()) == {errors.NOT_COORDINATOR}
+    assert result(harness.coordinator.list_groups((), ())).groups == []
 
 
-async def test_a_broker_that_stops(lab: GroupHarness) -> None:
-    lab.coordinator.close()
-    assert set(codes(lab, "g").values()) == {errors.COORDINATOR_NOT_AVAILABLE}
-    assert result(lab.coordinator.list_groups((), ())).error_code == errors.COORDINATOR_NOT_AVAILABLE
+async def test_a_broker_that_stops(harness: GroupHarness) -> None:
+    harness.coordinator.close()
+    assert set(codes(harness, "g").values()) == {errors.COORDINATOR_NOT_AVAILABLE}
+    assert result(harness.coordinator.list_groups((), ())).error_code == errors.COORDINATOR_NOT_AVAILABLE
 
 
-async def test_the_empty_group_id_is_for_offsets_only(lab: GroupHarness) -> None:
-    refused = {api for api, code in codes(lab, "").items() if code == errors.INVALID_GROUP_ID}
+async def test_the_empty_group_id_is_for_offsets_only(harness: GroupHarness) -> None:
+    refused = {api for api, code in codes(harness, "").items() if code == errors.INVALID_GROUP_ID}
     assert refused == {"join", "sync", "heartbeat", "leave", "forget"}
 
 

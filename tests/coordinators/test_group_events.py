@@ -9,12 +9,12 @@ from tests.coordinators.group_harness import GroupHarness
 
 
 async def test_a_rebalance_has_its_cause_and_who_had_the_partitions() -> None:
-    lab = GroupHarness()
-    first, second = lab.member(version=3), lab.member(version=3)
-    lab.stable(first, second)
-    before = lab.coordinator.events.last
+    harness = GroupHarness()
+    first, second = harness.member(version=3), harness.member(version=3)
+    harness.stable(first, second)
+    before = harness.coordinator.events.last
     first.leave()
-    events = lab.coordinator.events.after(before)
+    events = harness.coordinator.events.after(before)
     assert [event.kind for event in events] == ["leave", "rebalance"]
     assert events[0].member_id == first.id
     assert [holder.member_id for holder in events[1].holders] == [second.id]
@@ -37,14 +37,14 @@ def test_large_groups_are_not_listed() -> None:
 
 
 async def test_a_large_consumer_group_names_its_few_members_with_partitions() -> None:
-    lab = ConsumerHarness(t=3)
-    consumers = [lab.consumer(f"m{number}").join() for number in range(HOLDERS_MAX + 5)]
+    harness = ConsumerHarness(t=3)
+    consumers = [harness.consumer(f"m{number}").join() for number in range(HOLDERS_MAX + 5)]
     for _ in range(2):
-        lab.settle(*consumers)
+        harness.settle(*consumers)
         holding = [consumer for consumer in consumers if consumer.owned]
-        consumers.append(lab.consumer(f"m{len(consumers)}-new").join())
-        event = [event for event in lab.coordinator.events.after(0) if event.kind == "rebalance"][-1]
+        consumers.append(harness.consumer(f"m{len(consumers)}-new").join())
+        event = [event for event in harness.coordinator.events.after(0) if event.kind == "rebalance"][-1]
         assert sorted(holder.member_id for holder in event.holders) == sorted(consumer.id for consumer in holding)
         holding[0].leave()
         consumers.remove(holding[0])
-        consumers.append(lab.consumer(f"{holding[0].id}-again").join())
+        consumers.append(harness.consumer(f"{holding[0].id}-again").join())

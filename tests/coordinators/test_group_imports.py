@@ -11,10 +11,10 @@ import sys
 from klamm.runtime.steps import do_at_once
 from tests.coordinators.group_harness import GroupHarness
 
-lab = GroupHarness()
-lab.stable(lab.member())
-do_at_once(lab.coordinator.delete_share_states(["g"]))
-lab.restart()
+harness = GroupHarness()
+harness.stable(harness.member())
+do_at_once(harness.coordinator.delete_share_states(["g"]))
+harness.restart()
 print(*sys.modules)
 """
 

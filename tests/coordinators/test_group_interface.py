@@ -63,63 +63,63 @@ class OtherGroup(Group):
 
 
 @pytest.fixture
-async def lab() -> GroupHarness:
-    lab = GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS))
-    lab.shard.groups["o"] = OtherGroup("o")
-    return lab
+async def harness() -> GroupHarness:
+    harness = GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=DAY_MS))
+    harness.shard.groups["o"] = OtherGroup("o")
+    return harness
 
 
-def commit(lab: GroupHarness, topic: str, member_id: str = "m") -> int:
-    return lab.commit("o", 5, topic, member_id=member_id, generation_id_or_member_epoch=7)
+def commit(harness: GroupHarness, topic: str, member_id: str = "m") -> int:
+    return harness.commit("o", 5, topic, member_id=member_id, generation_id_or_member_epoch=7)
 
 
-async def test_the_group_decides_on_commits_and_fetches(lab: GroupHarness) -> None:
+async def test_the_group_decides_on_commits_and_fetches(harness: GroupHarness) -> None:
     from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 
-    group = lab.shard.groups["o"]
-    assert (commit(lab, "read"), commit(lab, "read", "stranger")) == (0, errors.STALE_MEMBER_EPOCH)
+    group = harness.shard.groups["o"]
+    assert (commit(harness, "read"), commit(harness, "read", "stranger")) == (0, errors.STALE_MEMBER_EPOCH)
     assert isinstance(group, OtherGroup) and group.commits == ("m",)
     for is_stable in (True, False):
         codes = [
-            result(lab.coordinator.offsets(OffsetReader("o", member, 7), None, is_stable)).error_code
+            result(harness.coordinator.offsets(OffsetReader("o", member, 7), None, is_stable)).error_code
             for member in ("m", "stranger")
         ]
         assert codes == [0, errors.UNKNOWN_MEMBER_ID]
 
 
-async def test_it_is_listed_with_its_type(lab: GroupHarness) -> None:
-    lab.commit("g", 1)
+async def test_it_is_listed_with_its_type(harness: GroupHarness) -> None:
+    harness.commit("g", 1)
     for types, expected in (((), ["g", "o"]), (("Other",), ["o"]), (("classic",), ["g"])):
-        groups = result(lab.coordinator.list_groups((), types)).groups
+        groups = result(harness.coordinator.list_groups((), types)).groups
         assert sorted(group.group_id for group in groups) == expected
-    (listed,) = result(lab.coordinator.list_groups(("busy",), ())).groups
+    (listed,) = result(harness.coordinator.list_groups(("busy",), ())).groups
     assert (listed.group_type, listed.protocol_type, listed.group_state) == ("other", "work", "Busy")
-    described = lab.describe("o")
+    described = harness.describe("o")
     assert (described.error_code, described.error_message) == (
         errors.GROUP_ID_NOT_FOUND,
         "Group o has an API of its own.",
     )
 
 
-async def test_it_is_deleted_with_its_own_tombstones_once_it_is_empty(lab: GroupHarness) -> None:
-    commit(lab, "read")
-    assert result(lab.coordinator.delete_groups(["o"]))[0].error_code == errors.NON_EMPTY_GROUP
-    lab.shard.groups["o"].unloaded(0)
-    assert result(lab.coordinator.delete_groups(["o"]))[0].error_code == 0
-    assert [record.key for record in lab.partition.records()[-2:]] == [
+async def test_it_is_deleted_with_its_own_tombstones_once_it_is_empty(harness: GroupHarness) -> None:
+    commit(harness, "read")
+    assert result(harness.coordinator.delete_groups(["o"]))[0].error_code == errors.NON_EMPTY_GROUP
+    harness.shard.groups["o"].unloaded(0)
+    assert result(harness.coordinator.delete_groups(["o"]))[0].error_code == 0
+    assert [record.key for record in harness.partition.records()[-2:]] == [
         offset_tombstone("o", "read", 0).key,
         offset_tombstone("marks the end of", "o", 0).key,
     ]
 
 
-async def test_offsets_expire_unless_it_reads_the_topic(lab: GroupHarness) -> None:
+async def test_offsets_expire_unless_it_reads_the_topic(harness: GroupHarness) -> None:
     for topic in ("read", "unread"):
-        commit(lab, topic)
-    lab.advance(DAY_MS)
-    assert lab.offsets("o") == {("read", 0): 5}
+        commit(harness, topic)
+    harness.advance(DAY_MS)
+    assert harness.offsets("o") == {("read", 0): 5}
 
 
-async def test_classic_members_cannot_join_it(lab: GroupHarness) -> None:
-    member = lab.member(group="o")
+async def test_classic_members_cannot_join_it(harness: GroupHarness) -> None:
+    member = harness.member(group="o")
     assert result(member.ask_join()).error_code == errors.UNKNOWN_MEMBER_ID
     assert member.heartbeat() == errors.UNKNOWN_MEMBER_ID

@@ -52,7 +52,7 @@ class World:
     """Four clients in two groups. One that gets UNKNOWN_MEMBER_ID joins as a new member."""
 
     def __init__(self) -> None:
-        self.lab = GroupHarness(
+        self.harness = GroupHarness(
             SETTINGS._replace(max_size=3, offsets_retention_ms=3 * HOUR_MS, offsets_retention_check_interval_ms=HOUR_MS)
         )
         self.seats = [self._member(i) for i in range(SEATS)]
@@ -61,7 +61,7 @@ class World:
         """The log has refused something, so that a group may have lost its last member in memory only, as in Kafka."""
 
     def _member(self, seat: int) -> Member:
-        return self.lab.member(
+        return self.harness.member(
             group=GROUPS[seat // 3],
             instance="i" if seat == 1 else None,
             version=9 - 3 * (seat % 3),
@@ -74,14 +74,14 @@ class World:
             "round": self.round,
             "join": self.join,
             "sync": self.sync,
-            "heartbeat": lambda seat: self.seats[seat].heartbeat() if self.lab.partition.commits else None,
+            "heartbeat": lambda seat: self.seats[seat].heartbeat() if self.harness.partition.commits else None,
             "leave": self.leave,
             "newcomer": self.newcomer,
             "commit": self.commit,
-            "alone": lambda partition: self.lab.ask_commit("alone", self.count, partition=partition),
-            "advance": self.lab.advance,
-            "delete group": lambda group: self.lab.coordinator.delete_groups([GROUPS[group], "alone"]),
-            "delete topic": lambda _: self.lab.delete_topics({b"\x01" * 16: "t"}),
+            "alone": lambda partition: self.harness.ask_commit("alone", self.count, partition=partition),
+            "advance": self.harness.advance,
+            "delete group": lambda group: self.harness.coordinator.delete_groups([GROUPS[group], "alone"]),
+            "delete topic": lambda _: self.harness.delete_topics({b"\x01" * 16: "t"}),
             "refuse": self.refuse,
             "hold commits": self.hold_commits,
             "restart": self.restart,
@@ -101,7 +101,7 @@ class World:
         seats = [i for i, member in enumerate(self.seats) if member.group == GROUPS[group]]
         for seat in [*seats, *seats]:
             self.join(seat)
-        self.lab.advance(0)
+        self.harness.advance(0)
         for seat in seats:
             self.sync(seat)
 
@@ -126,7 +126,7 @@ class World:
     def leave(self, seat: int) -> None:
         member = self.seats[seat]
         self.hear(member)
-        if self.lab.partition.commits:
+        if self.harness.partition.commits:
             member.leave()
 
     def newcomer(self, seat: int) -> None:
@@ -137,7 +137,7 @@ class World:
     def commit(self, seat: int) -> None:
         member = self.seats[seat]
         self.hear(member)
-        self.lab.ask_commit(
+        self.harness.ask_commit(
             member.group,
             self.count,
             "t" if seat % 2 else "u",
@@ -146,24 +146,24 @@ class World:
         )
 
     def refuse(self, on: int) -> None:
-        self.lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS if on else 0
+        self.harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS if on else 0
         self.has_refused |= bool(on)
 
     def hold_commits(self, on: int) -> None:
-        self.lab.partition.commits = not on
+        self.harness.partition.commits = not on
         if not on:
-            self.lab.partition.commit()
+            self.harness.partition.commit()
 
     def restart(self, _: int) -> None:
         self.refuse(0)
         self.hold_commits(0)
-        self.lab.restart()
+        self.harness.restart()
         self.has_refused = False
 
 
-def replayed(lab: GroupHarness) -> GroupShard:
-    shard = GroupShard(lab.settings, Runtime(lab.clock), lab.entropy)
-    for _ in load(shard, lab.partition, ShardSettings("", GROUP_RECORD_TYPES)):
+def replayed(harness: GroupHarness) -> GroupShard:
+    shard = GroupShard(harness.settings, Runtime(harness.clock), harness.entropy)
+    for _ in load(shard, harness.partition, ShardSettings("", GROUP_RECORD_TYPES)):
         pass
     return shard
 
@@ -172,8 +172,8 @@ def persisted(group: ClassicGroup) -> CoordinatorRecord:
     return group_record(group, {m.member_id: m.assignment for m in group.members.values()})
 
 
-def check_same(lab: GroupHarness, groups_too: bool) -> None:
-    live, again = lab.shard, replayed(lab)
+def check_same(harness: GroupHarness, groups_too: bool) -> None:
+    live, again = harness.shard, replayed(harness)
     assert committed_offsets(again) == committed_offsets(live)
     assert set(again.groups) == set(live.groups)
     for group_id, group in live.groups.items():
@@ -208,13 +208,13 @@ def test_replaying_the_log_gives_the_state_it_was_written_from(steps: list[tuple
         world = World()
         for what, which in steps:
             world.run(what, which)
-            for group in world.lab.shard.groups.values():
-                check_group(group, world.lab.settings.max_size)
+            for group in world.harness.shard.groups.values():
+                check_group(group, world.harness.settings.max_size)
         world.refuse(0)
         world.hold_commits(0)
-        check_same(world.lab, not world.has_refused)
-        world.lab.coordinator.close()
-        assert world.lab.clock.pending == 0
+        check_same(world.harness, not world.has_refused)
+        world.harness.coordinator.close()
+        assert world.harness.clock.pending == 0
 
     asyncio.run(history())
 
@@ -235,24 +235,24 @@ def test_replaying_the_log_gives_the_state_it_was_written_from(steps: list[tuple
 )
 def test_records_survive_the_log(rows: list[tuple[str, str, int, int | None, str, int]]) -> None:
     """Records are read as they were appended, in both versions of an offset's value."""
-    lab_rows = []
+    harness_rows = []
     for group, topic, partition, offset, metadata, expires in rows:
         value = None
         if offset is not None:
             value = OffsetCommitValue(
                 offset=offset, metadata=metadata, commit_timestamp=1, expire_timestamp=expires, leader_epoch=-1
             )
-        lab_rows.append(
+        harness_rows.append(
             CoordinatorRecord(
                 OffsetCommitKey(group=group, topic=topic, partition=partition), value, 4 if expires == -1 else 1
             )
         )
-    lab_rows.append(CoordinatorRecord(GroupMetadataKey(group="a"), None))
+    harness_rows.append(CoordinatorRecord(GroupMetadataKey(group="a"), None))
 
     async def write() -> GroupHarness:
         return GroupHarness()
 
-    lab = asyncio.run(write())
-    assert CoordinatorLog(lab.partition, lab.clock).append(lab_rows) == len(lab_rows)
-    read = lab.partition.records()
-    assert [(r.key, r.value) for r in read] == [(r.key, r.value) for r in lab_rows]
+    harness = asyncio.run(write())
+    assert CoordinatorLog(harness.partition, harness.clock).append(harness_rows) == len(harness_rows)
+    read = harness.partition.records()
+    assert [(r.key, r.value) for r in read] == [(r.key, r.value) for r in harness_rows]

@@ -16,13 +16,13 @@ NAME = "shared"  # partition 0 of 3; it was 2
 
 async def old_log() -> tuple[GroupHarness, FakePartition]:
     """The log of partition 2, with offsets and a member."""
-    lab = GroupHarness()
-    member = lab.member(group=NAME)
-    lab.stable(member)
+    harness = GroupHarness()
+    member = harness.member(group=NAME)
+    harness.stable(member)
     assert member.commit(7) == 0
-    lab.commit("g1", 3)
-    lab.coordinator.close()
-    return lab, lab.partition
+    harness.commit("g1", 3)
+    harness.coordinator.close()
+    return harness, harness.partition
 
 
 def coordinator(clock: FakeClock) -> GroupCoordinator:
@@ -31,47 +31,47 @@ def coordinator(clock: FakeClock) -> GroupCoordinator:
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])
 async def test_they_move_with_their_offsets_and_members(order: tuple[int, ...]) -> None:
-    lab, old = await old_log()
+    harness, old = await old_log()
     partitions = {0: FakePartition(), 1: FakePartition(), 2: old}
-    lab.coordinator = coordinator(lab.clock)
+    harness.coordinator = coordinator(harness.clock)
     for index in order:
-        lab.coordinator.on_leadership(index, partitions[index])
-        lab.advance(0)
-    assert lab.offsets(NAME) == {("t", 0): 7}
-    assert lab.offsets("g1") == {("t", 0): 3}
-    assert lab.describe(NAME).group_state == "Stable"
-    assert [sorted(shard.groups) for shard in sorted(lab.coordinator.runtime.shards, key=lambda s: s.index)] == [
+        harness.coordinator.on_leadership(index, partitions[index])
+        harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7}
+    assert harness.offsets("g1") == {("t", 0): 3}
+    assert harness.describe(NAME).group_state == "Stable"
+    assert [sorted(shard.groups) for shard in sorted(harness.coordinator.runtime.shards, key=lambda s: s.index)] == [
         [NAME],
         [],
         ["g1"],
     ]
-    lab.advance(10001)
-    assert lab.describe(NAME).group_state == "Empty", "its member has a session again"
+    harness.advance(10001)
+    assert harness.describe(NAME).group_state == "Empty", "its member has a session again"
 
 
 async def test_newer_offsets_are_kept() -> None:
-    lab, old = await old_log()
+    harness, old = await old_log()
     new = FakePartition()
-    lab.coordinator = coordinator(lab.clock)
-    lab.coordinator.on_leadership(0, new)
-    assert lab.commit(NAME, 9) == 0
-    lab.coordinator.on_leadership(2, old)
-    lab.advance(0)
-    assert lab.offsets(NAME) == {("t", 0): 9}
+    harness.coordinator = coordinator(harness.clock)
+    harness.coordinator.on_leadership(0, new)
+    assert harness.commit(NAME, 9) == 0
+    harness.coordinator.on_leadership(2, old)
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 9}
 
 
 async def test_the_original_stays_until_the_copy_is_committed() -> None:
-    lab, old = await old_log()
+    harness, old = await old_log()
     new = FakePartition()
     new.refuse = errors.NOT_ENOUGH_REPLICAS
-    lab.coordinator = coordinator(lab.clock)
+    harness.coordinator = coordinator(harness.clock)
     for index, partition in ((0, new), (2, old)):
-        lab.coordinator.on_leadership(index, partition)
-    lab.advance(0)
-    lab.coordinator.close()
+        harness.coordinator.on_leadership(index, partition)
+    harness.advance(0)
+    harness.coordinator.close()
     new.refuse = 0
-    lab.coordinator = coordinator(lab.clock)
+    harness.coordinator = coordinator(harness.clock)
     for index, partition in ((0, new), (2, old)):
-        lab.coordinator.on_leadership(index, partition)
-    lab.advance(0)
-    assert lab.offsets(NAME) == {("t", 0): 7}
+        harness.coordinator.on_leadership(index, partition)
+    harness.advance(0)
+    assert harness.offsets(NAME) == {("t", 0): 7}

@@ -17,7 +17,7 @@ DAY_MS = 24 * HOUR_MS
 
 
 @pytest.fixture
-async def lab() -> GroupHarness:
+async def harness() -> GroupHarness:
     return GroupHarness(SETTINGS._replace(offsets_retention_ms=DAY_MS, offsets_retention_check_interval_ms=HOUR_MS))
 
 
@@ -40,114 +40,116 @@ def key(partition: int = 0, group: str = "g", topic: str = "t") -> OffsetCommitK
         (None, 0),
     ],
 )
-async def test_metadata_is_limited_by_its_length_in_java(lab: GroupHarness, metadata: str | None, code: int) -> None:
-    assert lab.commit("g", 1, metadata=metadata) == code
+async def test_metadata_is_limited_by_its_length_in_java(
+    harness: GroupHarness, metadata: str | None, code: int
+) -> None:
+    assert harness.commit("g", 1, metadata=metadata) == code
 
 
-async def test_offsets_of_a_group_without_members_age_from_their_commit(lab: GroupHarness) -> None:
-    lab.commit("g", 1, partition=0)
-    lab.advance(12 * HOUR_MS)
-    lab.commit("g", 2, partition=1)
-    lab.advance(12 * HOUR_MS)
-    assert lab.offsets("g") == {("t", 1): 2}
-    lab.advance(12 * HOUR_MS)
-    assert lab.offsets("g") == {}
-    assert lab.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
-    lab.restart()
-    assert lab.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
+async def test_offsets_of_a_group_without_members_age_from_their_commit(harness: GroupHarness) -> None:
+    harness.commit("g", 1, partition=0)
+    harness.advance(12 * HOUR_MS)
+    harness.commit("g", 2, partition=1)
+    harness.advance(12 * HOUR_MS)
+    assert harness.offsets("g") == {("t", 1): 2}
+    harness.advance(12 * HOUR_MS)
+    assert harness.offsets("g") == {}
+    assert harness.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
+    harness.restart()
+    assert harness.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_offsets_of_a_living_group_stay_as_long_as_it_reads_them(lab: GroupHarness) -> None:
-    member = lab.member(session_timeout_ms=1800000)
-    lab.stable(member)
+async def test_offsets_of_a_living_group_stay_as_long_as_it_reads_them(harness: GroupHarness) -> None:
+    member = harness.member(session_timeout_ms=1800000)
+    harness.stable(member)
     member.commit(1, "t")
     member.commit(2, "other")
     for _ in range(100):
-        lab.advance(HOUR_MS / 4)
+        harness.advance(HOUR_MS / 4)
         assert member.heartbeat() == 0
-    assert lab.offsets("g") == {("t", 0): 1}
+    assert harness.offsets("g") == {("t", 0): 1}
 
 
-async def test_offsets_of_a_group_that_became_empty_age_from_then(lab: GroupHarness) -> None:
-    member = lab.member(session_timeout_ms=1800000)
-    lab.stable(member)
+async def test_offsets_of_a_group_that_became_empty_age_from_then(harness: GroupHarness) -> None:
+    member = harness.member(session_timeout_ms=1800000)
+    harness.stable(member)
     member.commit(1)
     for _ in range(100):
-        lab.advance(HOUR_MS / 4)
+        harness.advance(HOUR_MS / 4)
         member.heartbeat()
     member.leave()
-    lab.advance(23 * HOUR_MS)
-    assert lab.offsets("g") == {("t", 0): 1}
-    lab.restart()
-    assert lab.offsets("g") == {("t", 0): 1}
-    lab.advance(2 * HOUR_MS)
-    assert lab.offsets("g") == {}
-    assert lab.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
+    harness.advance(23 * HOUR_MS)
+    assert harness.offsets("g") == {("t", 0): 1}
+    harness.restart()
+    assert harness.offsets("g") == {("t", 0): 1}
+    harness.advance(2 * HOUR_MS)
+    assert harness.offsets("g") == {}
+    assert harness.describe("g").error_code == errors.GROUP_ID_NOT_FOUND
 
 
-async def test_offsets_of_another_protocol_type_stay_while_it_has_members(lab: GroupHarness) -> None:
-    member = lab.member(session_timeout_ms=1800000, protocol_type="connect", protocols={"default": b""})
-    lab.stable(member)
+async def test_offsets_of_another_protocol_type_stay_while_it_has_members(harness: GroupHarness) -> None:
+    member = harness.member(session_timeout_ms=1800000, protocol_type="connect", protocols={"default": b""})
+    harness.stable(member)
     member.commit(1)
     for _ in range(150):
-        lab.advance(HOUR_MS / 4)
+        harness.advance(HOUR_MS / 4)
         assert member.heartbeat() == 0
-    assert lab.offsets("g") == {("t", 0): 1}
+    assert harness.offsets("g") == {("t", 0): 1}
 
 
-async def test_the_retention_of_a_commit_has_priority(lab: GroupHarness) -> None:
-    lab.commit("short", 1, version=4, retention_time_ms=90 * 60000)
-    lab.commit("long", 1, version=4, retention_time_ms=3 * DAY_MS)
-    lab.advance(2 * HOUR_MS)
-    assert lab.offsets("short") == {}
-    lab.advance(2 * DAY_MS)
-    assert lab.offsets("long") == {("t", 0): 1}
-    expiring = [r for r in lab.partition.records() if isinstance(r.value, OffsetCommitValue)]
+async def test_the_retention_of_a_commit_has_priority(harness: GroupHarness) -> None:
+    harness.commit("short", 1, version=4, retention_time_ms=90 * 60000)
+    harness.commit("long", 1, version=4, retention_time_ms=3 * DAY_MS)
+    harness.advance(2 * HOUR_MS)
+    assert harness.offsets("short") == {}
+    harness.advance(2 * DAY_MS)
+    assert harness.offsets("long") == {("t", 0): 1}
+    expiring = [r for r in harness.partition.records() if isinstance(r.value, OffsetCommitValue)]
     assert [r.version for r in expiring] == [1, 1]
 
 
-async def test_expiry_that_the_log_refuses_is_tried_again(lab: GroupHarness) -> None:
-    lab.commit("g", 1)
-    lab.partition.refuse = errors.NOT_LEADER_OR_FOLLOWER
-    lab.advance(DAY_MS)
-    lab.partition.refuse = 0
-    assert lab.offsets("g") == {("t", 0): 1}
-    lab.advance(HOUR_MS)
-    assert lab.offsets("g") == {}
+async def test_expiry_that_the_log_refuses_is_tried_again(harness: GroupHarness) -> None:
+    harness.commit("g", 1)
+    harness.partition.refuse = errors.NOT_LEADER_OR_FOLLOWER
+    harness.advance(DAY_MS)
+    harness.partition.refuse = 0
+    assert harness.offsets("g") == {("t", 0): 1}
+    harness.advance(HOUR_MS)
+    assert harness.offsets("g") == {}
 
 
-async def test_offsets_of_deleted_topics_are_deleted(lab: GroupHarness) -> None:
-    lab.commit("g", 1, "t")
-    lab.commit("g", 2, "u")
-    lab.commit("h", 3, "t", 4)
-    lab.delete_topics({b"\x01" * 16: "t", b"\x02" * 16: "never seen"})
-    lab.restart()
-    assert (lab.offsets("g"), lab.offsets("h")) == ({("u", 0): 2}, {})
+async def test_offsets_of_deleted_topics_are_deleted(harness: GroupHarness) -> None:
+    harness.commit("g", 1, "t")
+    harness.commit("g", 2, "u")
+    harness.commit("h", 3, "t", 4)
+    harness.delete_topics({b"\x01" * 16: "t", b"\x02" * 16: "never seen"})
+    harness.restart()
+    assert (harness.offsets("g"), harness.offsets("h")) == ({("u", 0): 2}, {})
 
 
-async def test_an_offset_of_a_deleted_topic_with_the_same_name_is_not_returned(lab: GroupHarness) -> None:
+async def test_an_offset_of_a_deleted_topic_with_the_same_name_is_not_returned(harness: GroupHarness) -> None:
     from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 
     Group = OffsetFetchRequest.OffsetFetchRequestGroup
-    lab.commit("g", 5, topic_id=b"\x01" * 16)
+    harness.commit("g", 5, topic_id=b"\x01" * 16)
     found = []
     for topic_id in (b"\x01" * 16, b"\x02" * 16, bytes(16)):
         asked = Group.OffsetFetchRequestTopics(name="t", topic_id=topic_id, partition_indexes=[0])
-        answer: Any = lab.fetched(Group(group_id="g", topics=[asked]), False)
+        answer: Any = harness.fetched(Group(group_id="g", topics=[asked]), False)
         found.append(answer.topics[0].partitions[0].committed_offset)
     assert found == [5, -1, 5]
 
 
-async def test_pending_offsets_of_a_transaction(lab: GroupHarness) -> None:
+async def test_pending_offsets_of_a_transaction(harness: GroupHarness) -> None:
     """As in the log of a broker that serves transactions."""
-    lab.commit("g", 1)
-    table = lab.shard.offset_table
+    harness.commit("g", 1)
+    table = harness.shard.offset_table
     table.apply(key(), value(2), producer_id=77)
-    stable, plain = (lab.fetch("g", {"t": [0, 1]}, stable=s).topics[0].partitions for s in (True, False))
+    stable, plain = (harness.fetch("g", {"t": [0, 1]}, stable=s).topics[0].partitions for s in (True, False))
     assert [(p.committed_offset, p.error_code) for p in stable] == [(-1, errors.UNSTABLE_OFFSET_COMMIT), (-1, 0)]
     assert [(p.committed_offset, p.error_code) for p in plain] == [(1, 0), (-1, 0)]
     table.end_transaction(77, commit=True)
-    assert lab.fetch("g", {"t": [0]}, stable=True).topics[0].partitions[0].committed_offset == 2
+    assert harness.fetch("g", {"t": [0]}, stable=True).topics[0].partitions[0].committed_offset == 2
 
 
 @pytest.mark.parametrize(("commit", "expected"), [(True, {0: 10, 1: 99, 2: 12}), (False, {0: 1, 1: 99})])
@@ -172,28 +174,28 @@ def test_a_tombstone_deletes_pending_offsets() -> None:
     assert table.groups() == set()
 
 
-async def test_transactions_are_replayed_from_the_log(lab: GroupHarness) -> None:
-    shard = lab.shard
+async def test_transactions_are_replayed_from_the_log(harness: GroupHarness) -> None:
+    shard = harness.shard
     shard.apply(CoordinatorRecord(key(), value(3), 4, Producer(5, 0)))
-    assert "g" in shard.groups and lab.offsets("g") == {}
+    assert "g" in shard.groups and harness.offsets("g") == {}
     shard.apply(EndTransaction(Producer(5, 0), True))
-    assert lab.offsets("g") == {("t", 0): 3}
+    assert harness.offsets("g") == {("t", 0): 3}
 
 
-async def test_a_group_with_pending_offsets_is_kept_and_deleted_with_them(lab: GroupHarness) -> None:
-    shard = lab.shard
+async def test_a_group_with_pending_offsets_is_kept_and_deleted_with_them(harness: GroupHarness) -> None:
+    shard = harness.shard
     shard.apply(CoordinatorRecord(key(), value(3), 4, Producer(5, 0)))
-    lab.advance(3 * DAY_MS)
-    assert lab.describe("g").error_code == 0
-    assert lab.coordinator.delete_groups(["g"])[0].error_code == 0  # type: ignore[index]
+    harness.advance(3 * DAY_MS)
+    assert harness.describe("g").error_code == 0
+    assert harness.coordinator.delete_groups(["g"])[0].error_code == 0  # type: ignore[index]
     assert not shard.offset_table.has_pending("g")
 
 
-async def test_a_subscription_that_cannot_be_read_protects_all_topics(lab: GroupHarness) -> None:
+async def test_a_subscription_that_cannot_be_read_protects_all_topics(harness: GroupHarness) -> None:
     from tests.server.handlers.group_requests import forget
 
-    member = lab.member(protocols={"range": subscription("t")[:5]})
-    lab.stable(member)
+    member = harness.member(protocols={"range": subscription("t")[:5]})
+    harness.stable(member)
     member.commit(1, "u")
-    answer: Any = lab.coordinator.delete_offsets(forget("g", [("u", (0,))]))
+    answer: Any = harness.coordinator.delete_offsets(forget("g", [("u", (0,))]))
     assert answer.topics[0].partitions[0].error_code == errors.GROUP_SUBSCRIBED_TO_TOPIC

@@ -15,46 +15,46 @@ from tests.coordinators.streams.streams_harness import StreamsHarness
 
 
 @pytest.mark.parametrize(
-    ("new_lab", "new_member"),
+    ("new_harness", "new_member"),
     [(ConsumerHarness, "consumer"), (ShareGroupHarness, "sharer"), (StreamsHarness, "thread")],
 )
-async def test_a_member_that_could_not_leave_expires(new_lab: Any, new_member: str) -> None:
-    lab = new_lab(t=2)
-    member = getattr(lab, new_member)("a").join()
-    lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+async def test_a_member_that_could_not_leave_expires(new_harness: Any, new_member: str) -> None:
+    harness = new_harness(t=2)
+    member = getattr(harness, new_member)("a").join()
+    harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
     assert member.leave() == errors.COORDINATOR_NOT_AVAILABLE
-    lab.partition.refuse = 0
-    lab.advance(46000)
-    (group,) = result(lab.coordinator.list_groups((), ())).groups
+    harness.partition.refuse = 0
+    harness.advance(46000)
+    (group,) = result(harness.coordinator.list_groups((), ())).groups
     assert group.group_state == "Empty"
 
 
 async def test_a_downgrade_that_is_refused_keeps_the_sessions() -> None:
     """The member with the consumer protocol is gone, and so are the classic ones, soon after."""
-    lab = ConsumerHarness(t=6)
-    old, older = ClassicClient(lab), ClassicClient(lab)
-    classic_group(lab, old, older)
-    lab.consumer("new").join()
-    lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
-    lab.advance(46000)
-    late = lab.consumer("late")
+    harness = ConsumerHarness(t=6)
+    old, older = ClassicClient(harness), ClassicClient(harness)
+    classic_group(harness, old, older)
+    harness.consumer("new").join()
+    harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+    harness.advance(46000)
+    late = harness.consumer("late")
     assert late.ask_join() == errors.COORDINATOR_NOT_AVAILABLE
-    lab.partition.refuse = 0
+    harness.partition.refuse = 0
     late.join()
-    lab.advance(11000)
-    lab.settle(late)
+    harness.advance(11000)
+    harness.settle(late)
     assert late.owned == {"t": [0, 1, 2, 3, 4, 5]}
 
 
 async def test_an_upgrade_that_is_refused_keeps_the_classic_group() -> None:
-    lab = ConsumerHarness(t=6)
-    old, older = ClassicClient(lab), ClassicClient(lab)
-    classic_group(lab, old, older)
-    lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
-    assert lab.consumer("new").ask_join() == errors.COORDINATOR_NOT_AVAILABLE
-    lab.partition.refuse = 0
-    assert types(lab) == {"g": "classic"}
-    lab.advance(8000)
+    harness = ConsumerHarness(t=6)
+    old, older = ClassicClient(harness), ClassicClient(harness)
+    classic_group(harness, old, older)
+    harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+    assert harness.consumer("new").ask_join() == errors.COORDINATOR_NOT_AVAILABLE
+    harness.partition.refuse = 0
+    assert types(harness) == {"g": "classic"}
+    harness.advance(8000)
     assert old.beat() == 0
-    lab.advance(8000)  # the other one has expired
+    harness.advance(8000)  # the other one has expired
     assert old.member.heartbeat() == errors.REBALANCE_IN_PROGRESS

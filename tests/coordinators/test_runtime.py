@@ -133,54 +133,54 @@ class RuntimeHarness:
 
 
 def test_state_comes_back_from_the_log() -> None:
-    lab = RuntimeHarness()
-    assert [lab.add(), lab.add(), lab.add("b")] == [1, 2, 1]
-    again = RuntimeHarness(lab.partition)
+    harness = RuntimeHarness()
+    assert [harness.add(), harness.add(), harness.add("b")] == [1, 2, 1]
+    again = RuntimeHarness(harness.partition)
     assert again.shard.counts == {"a": 2, "b": 1}
-    assert again.shard.offsets == lab.shard.offsets == (2, 3)
+    assert again.shard.offsets == harness.shard.offsets == (2, 3)
 
 
 def test_responses_wait_for_the_commit() -> None:
-    lab = RuntimeHarness()
-    lab.partition.commits = False
-    replies = [lab.add(), lab.add()]
-    lab.runtime.run("key", lambda shard: shard.add("b"))
-    assert lab.shard.counts == {"a": 2, "b": 1}
+    harness = RuntimeHarness()
+    harness.partition.commits = False
+    replies = [harness.add(), harness.add()]
+    harness.runtime.run("key", lambda shard: shard.add("b"))
+    assert harness.shard.counts == {"a": 2, "b": 1}
     assert [isinstance(reply, Reply) and reply.is_resolved for reply in replies] == [False, False]
-    lab.partition.commit()
+    harness.partition.commit()
     assert [reply.result() for reply in replies if isinstance(reply, Reply)] == [1, 2]
 
 
 def test_a_response_times_out_with_the_code_for_clients() -> None:
-    lab = RuntimeHarness()
-    lab.partition.commits = False
-    reply = lab.add()
-    lab.clock.advance(SETTINGS.commit_timeout_ms)
+    harness = RuntimeHarness()
+    harness.partition.commits = False
+    reply = harness.add()
+    harness.clock.advance(SETTINGS.commit_timeout_ms)
     assert isinstance(reply, Reply) and reply.result() == -errors.COORDINATOR_NOT_AVAILABLE
 
 
 def test_the_life_of_a_shard() -> None:
-    lab = RuntimeHarness()
-    shard = lab.shard
-    lab.clock.advance(10)
+    harness = RuntimeHarness()
+    shard = harness.shard
+    harness.clock.advance(10)
     assert shard.counts == {"ticks": 1}
     delta, image = deletion({b"\x01" * 16: "ticks"})
-    lab.runtime.on_image(delta, image)
+    harness.runtime.on_image(delta, image)
     assert shard.counts == {}
-    lab.runtime.on_resigned(0)
+    harness.runtime.on_resigned(0)
     assert shard.events == [("loaded", -1), ("image", 1), ("unloaded", errors.NOT_COORDINATOR)]
-    assert lab.add() == -errors.NOT_COORDINATOR
-    assert lab.clock.pending == 0
-    lab.runtime.close()
-    assert lab.add() == -errors.COORDINATOR_NOT_AVAILABLE
+    assert harness.add() == -errors.NOT_COORDINATOR
+    assert harness.clock.pending == 0
+    harness.runtime.close()
+    assert harness.add() == -errors.COORDINATOR_NOT_AVAILABLE
 
 
 def test_a_shard_gets_every_metadata_change_once_in_order() -> None:
     """Also those that arrive while it loads."""
-    lab = RuntimeHarness()
+    harness = RuntimeHarness()
     rows = [Record(i, 0, r.encode_key(), r.encode_value()) for i, r in enumerate([counter("t", 1)] * 4000)]
-    lab.partition.append(build_batch(rows))
-    again = RuntimeHarness(lab.partition)
+    harness.partition.append(build_batch(rows))
+    again = RuntimeHarness(harness.partition)
     assert again.runtime.is_loading
     delta, again.image = deletion({b"\x01" * 16: "t"})
     again.runtime.on_image(delta, again.image)
@@ -193,32 +193,36 @@ def test_a_shard_gets_every_metadata_change_once_in_order() -> None:
 
 
 def test_a_shard_is_cleaned_up_regularly() -> None:
-    lab = RuntimeHarness()
+    harness = RuntimeHarness()
     for _ in range(2):
-        lab.execute(lambda shard: shard.write(counter("old", 0), counter("new", 1)))
-        lab.clock.advance(SETTINGS.cleanup_interval_ms)
-        assert "old" not in lab.shard.counts and lab.shard.counts["new"] == 1
+        harness.execute(lambda shard: shard.write(counter("old", 0), counter("new", 1)))
+        harness.clock.advance(SETTINGS.cleanup_interval_ms)
+        assert "old" not in harness.shard.counts and harness.shard.counts["new"] == 1
 
 
 def test_transactional_records_wait_for_their_marker() -> None:
-    lab = RuntimeHarness()
+    harness = RuntimeHarness()
     for producer, is_commit in ((Producer(5, 1), True), (Producer(6, 0), False)):
-        lab.execute(lambda shard, p=producer: shard.write(counter(f"of {p.id}", 3, p)))  # type: ignore[misc]
-        assert lab.shard.counts.keys() <= {"of 5"}
+        harness.execute(lambda shard, p=producer: shard.write(counter(f"of {p.id}", 3, p)))  # type: ignore[misc]
+        assert harness.shard.counts.keys() <= {"of 5"}
         marker = EndTransaction(producer, is_commit, coordinator_epoch=4)
-        lab.execute(lambda shard, m=marker: shard.write(m))  # type: ignore[misc]
-    assert lab.shard.counts == RuntimeHarness(lab.partition).shard.counts == {"of 5": 3}
+        harness.execute(lambda shard, m=marker: shard.write(m))  # type: ignore[misc]
+    assert harness.shard.counts == RuntimeHarness(harness.partition).shard.counts == {"of 5": 3}
 
 
 def test_what_need_not_be_atomic_is_split_into_batches_that_fit() -> None:
-    lab = RuntimeHarness()
-    lab.partition.batch_bytes_max = 500
+    harness = RuntimeHarness()
+    harness.partition.batch_bytes_max = 500
     records = [counter(f"counter {i}", i) for i in range(100)]
-    assert lab.execute(lambda shard: shard.write(*records)) == -errors.UNKNOWN_SERVER_ERROR
-    assert lab.shard.counts == {} and lab.partition.batches == 0
-    assert lab.execute(lambda shard: shard.write(*records, is_atomic=False)) == 100
-    assert lab.shard.counts == RuntimeHarness(lab.partition).shard.counts == {f"counter {i}": i for i in range(100)}
-    assert lab.partition.batches > 1
+    assert harness.execute(lambda shard: shard.write(*records)) == -errors.UNKNOWN_SERVER_ERROR
+    assert harness.shard.counts == {} and harness.partition.batches == 0
+    assert harness.execute(lambda shard: shard.write(*records, is_atomic=False)) == 100
+    assert (
+        harness.shard.counts
+        == RuntimeHarness(harness.partition).shard.counts
+        == {f"counter {i}": i for i in range(100)}
+    )
+    assert harness.partition.batches > 1
 
 
 @pytest.mark.parametrize("error", [KafkaError(errors.KAFKA_STORAGE_ERROR), OSError("I/O error"), ValueError("a bug")])
@@ -227,40 +231,40 @@ def test_a_passing_error_heals_by_itself(error: Exception, caplog: pytest.LogCap
     partition = UnreadablePartition()
     RuntimeHarness(partition).add()
     partition.error, partition.reads = error, 0
-    lab = RuntimeHarness(partition)
-    assert lab.add() == -errors.NOT_COORDINATOR
-    assert not lab.runtime.is_loading and lab.runtime.shards == []
+    harness = RuntimeHarness(partition)
+    assert harness.add() == -errors.NOT_COORDINATOR
+    assert not harness.runtime.is_loading and harness.runtime.shards == []
     assert f"cannot load __counters-0, its clients have no coordinator; retrying in 1 s: {error}" in caplog.text
-    lab.clock.advance(RETRY_MS)
+    harness.clock.advance(RETRY_MS)
     assert "retrying in 2 s" in caplog.text
     partition.error = None
-    lab.clock.advance(2 * RETRY_MS - 1)
-    assert (partition.reads, lab.add()) == (2, -errors.NOT_COORDINATOR)
-    lab.clock.advance(1)
-    assert lab.add() == 2
+    harness.clock.advance(2 * RETRY_MS - 1)
+    assert (partition.reads, harness.add()) == (2, -errors.NOT_COORDINATOR)
+    harness.clock.advance(1)
+    assert harness.add() == 2
     assert "loaded __counters-0 after 2 failed attempts" in caplog.text
 
 
 def test_the_pause_between_attempts_grows_to_a_limit() -> None:
     partition = UnreadablePartition()
     partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
-    lab = RuntimeHarness(partition)
-    lab.clock.advance(20 * RETRY_MS_MAX)
+    harness = RuntimeHarness(partition)
+    harness.clock.advance(20 * RETRY_MS_MAX)
     reads = partition.reads
-    lab.clock.advance(1100 * RETRY_MS_MAX)
+    harness.clock.advance(1100 * RETRY_MS_MAX)
     assert partition.reads == reads + 1100
-    lab.runtime.on_resigned(0)
-    assert lab.clock.pending == 0
+    harness.runtime.on_resigned(0)
+    assert harness.clock.pending == 0
 
 
 def test_clients_do_not_wait_for_a_further_attempt() -> None:
     """A log that stays damaged would make them wait again and again."""
-    lab = RuntimeHarness()
+    harness = RuntimeHarness()
     rows = [Record(i, 0, r.encode_key(), r.encode_value()) for i, r in enumerate([counter("a", 1)] * 4000)]
-    lab.partition.append(build_batch(rows))
-    lab.partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
-    again = RuntimeHarness(lab.partition)
-    lab.partition.error = None
+    harness.partition.append(build_batch(rows))
+    harness.partition.error = KafkaError(errors.KAFKA_STORAGE_ERROR)
+    again = RuntimeHarness(harness.partition)
+    harness.partition.error = None
     later: list[int | Reply[int]] = []
     again.clock.call_later(RETRY_MS, lambda: later.append(again.add()))
     again.clock.advance(RETRY_MS)

@@ -51,128 +51,128 @@ def test_merged_batches(seed: int) -> None:
 
 
 def test_another_coordinator_continues() -> None:
-    lab = ShareStateHarness()
-    assert lab.initialize(state_epoch=0, start_offset=5) == errors.NONE
-    lab.initialize(key=OTHER)
-    lab.write((5, 9, AVAILABLE, 1), (10, 12, ACKNOWLEDGED, 2))
-    lab.write((5, 6, ARCHIVED, 1), start=7, complete=3)
-    lab.read(leader_epoch=4)
-    lab.start()
-    assert lab.write((8, 8, ACKNOWLEDGED, 1), leader_epoch=3) == errors.FENCED_LEADER_EPOCH
-    read = lab.read(leader_epoch=4)
+    harness = ShareStateHarness()
+    assert harness.initialize(state_epoch=0, start_offset=5) == errors.NONE
+    harness.initialize(key=OTHER)
+    harness.write((5, 9, AVAILABLE, 1), (10, 12, ACKNOWLEDGED, 2))
+    harness.write((5, 6, ARCHIVED, 1), start=7, complete=3)
+    harness.read(leader_epoch=4)
+    harness.start()
+    assert harness.write((8, 8, ACKNOWLEDGED, 1), leader_epoch=3) == errors.FENCED_LEADER_EPOCH
+    read = harness.read(leader_epoch=4)
     assert (read.state_epoch, read.start_offset) == (0, 7)
     assert [tuple(batch) for batch in read.batches] == [(7, 9, AVAILABLE, 1), (10, 12, ACKNOWLEDGED, 2)]
-    assert result(lab.coordinator.summarize(KEY)) == (0, 4, 7, 3)
+    assert result(harness.coordinator.summarize(KEY)) == (0, 4, 7, 3)
 
 
 @pytest.mark.settings("share.coordinator.snapshot.update.records.per.snapshot")
 @pytest.mark.parametrize("updates", [0, 3])
 def test_snapshots_after_enough_updates(updates: int) -> None:
-    lab = ShareStateHarness(share_coordinator_snapshot_update_records_per_snapshot=updates)
-    lab.initialize()
+    harness = ShareStateHarness(share_coordinator_snapshot_update_records_per_snapshot=updates)
+    harness.initialize()
     for offset in range(7):
-        lab.write((offset, offset, ACKNOWLEDGED, 1))
-    assert lab.partition.kinds() == ("SuuuSuuu" if updates else "SSSSSSSS")
-    lab.start()
-    assert lab.batches() == [(0, 6, ACKNOWLEDGED, 1)]
+        harness.write((offset, offset, ACKNOWLEDGED, 1))
+    assert harness.partition.kinds() == ("SuuuSuuu" if updates else "SSSSSSSS")
+    harness.start()
+    assert harness.batches() == [(0, 6, ACKNOWLEDGED, 1)]
 
 
 @pytest.mark.settings("share.coordinator.cold.partition.snapshot.interval.ms")
 @pytest.mark.settings("share.coordinator.state.topic.prune.interval.ms")
 def test_obsolete_records_are_deleted() -> None:
     """Also if a partition without changes has its only snapshot at the begin of the log."""
-    lab = ShareStateHarness(
+    harness = ShareStateHarness(
         share_coordinator_snapshot_update_records_per_snapshot=1,
         share_coordinator_state_topic_prune_interval_ms=1000,
         share_coordinator_cold_partition_snapshot_interval_ms=5500,
     )
-    lab.initialize(key=OTHER, start_offset=77)
-    lab.initialize()
+    harness.initialize(key=OTHER, start_offset=77)
+    harness.initialize()
     for offset in range(4):
-        lab.write((offset, offset, ACKNOWLEDGED, 1))
-    lab.clock.advance(1000)
-    assert lab.partition.log_start_offset == 0
-    lab.clock.advance(4000)
-    lab.write((4, 4, ACKNOWLEDGED, 1))
-    lab.clock.advance(1000)
-    assert lab.partition.log_start_offset > 1
-    assert len(lab.partition.records()) <= 3
-    lab.start()
-    assert lab.batches() == [(0, 4, ACKNOWLEDGED, 1)]
-    assert lab.read(key=OTHER).start_offset == 77
+        harness.write((offset, offset, ACKNOWLEDGED, 1))
+    harness.clock.advance(1000)
+    assert harness.partition.log_start_offset == 0
+    harness.clock.advance(4000)
+    harness.write((4, 4, ACKNOWLEDGED, 1))
+    harness.clock.advance(1000)
+    assert harness.partition.log_start_offset > 1
+    assert len(harness.partition.records()) <= 3
+    harness.start()
+    assert harness.batches() == [(0, 4, ACKNOWLEDGED, 1)]
+    assert harness.read(key=OTHER).start_offset == 77
 
 
 def test_snapshots_are_replicated_before_older_ones_are_deleted() -> None:
-    lab = ShareStateHarness(
+    harness = ShareStateHarness(
         share_coordinator_snapshot_update_records_per_snapshot=0, share_coordinator_state_topic_prune_interval_ms=1000
     )
-    lab.initialize()
-    lab.partition.commits = False
-    lab.ask_write((0, 0, ACKNOWLEDGED, 1))
-    lab.clock.advance(1000)
-    assert lab.partition.log_start_offset == 0
-    lab.partition.commit()
-    assert lab.partition.log_start_offset == 1
+    harness.initialize()
+    harness.partition.commits = False
+    harness.ask_write((0, 0, ACKNOWLEDGED, 1))
+    harness.clock.advance(1000)
+    assert harness.partition.log_start_offset == 0
+    harness.partition.commit()
+    assert harness.partition.log_start_offset == 1
 
 
 def test_deleted_share_partitions_leave_nothing() -> None:
-    lab = ShareStateHarness(share_coordinator_state_topic_prune_interval_ms=1000)
-    lab.initialize()
-    assert result(lab.coordinator.delete(KEY)) is None
-    assert result(lab.coordinator.delete(KEY)) is None
-    assert lab.partition.kinds() == "Sx"
-    assert lab.write((0, 0, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
-    lab.clock.advance(1000)
-    assert lab.partition.records() == []
+    harness = ShareStateHarness(share_coordinator_state_topic_prune_interval_ms=1000)
+    harness.initialize()
+    assert result(harness.coordinator.delete(KEY)) is None
+    assert result(harness.coordinator.delete(KEY)) is None
+    assert harness.partition.kinds() == "Sx"
+    assert harness.write((0, 0, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
+    harness.clock.advance(1000)
+    assert harness.partition.records() == []
 
 
 def test_the_state_of_deleted_topics() -> None:
-    lab = ShareStateHarness()
-    lab.initialize()
-    lab.initialize(key=OTHER)
-    lab.delete_topic()
-    assert lab.partition.kinds() == "SSxx"
+    harness = ShareStateHarness()
+    harness.initialize()
+    harness.initialize(key=OTHER)
+    harness.delete_topic()
+    assert harness.partition.kinds() == "SSxx"
 
 
 @pytest.mark.settings("share.coordinator.load.buffer.size", "share.coordinator.state.topic.compression.codec")
 @pytest.mark.parametrize("codec", [0, 1])
 def test_how_the_log_is_read_and_written(codec: int) -> None:
-    lab = ShareStateHarness(
+    harness = ShareStateHarness(
         share_coordinator_state_topic_compression_codec=codec, share_coordinator_load_buffer_size=300
     )
-    lab.initialize()
+    harness.initialize()
     for offset in range(0, 40, 2):
-        lab.write((offset, offset, ACKNOWLEDGED, 1))
-    attributes = {int.from_bytes(lab.partition.data[21:23], "big") & 7}
+        harness.write((offset, offset, ACKNOWLEDGED, 1))
+    attributes = {int.from_bytes(harness.partition.data[21:23], "big") & 7}
     assert attributes == {codec}
     sizes: set[int] = set()
-    read = lab.partition.read
+    read = harness.partition.read
 
     def watched(offset: int, size: int) -> Any:
         sizes.add(size)
         return read(offset, size)
 
-    lab.partition.read = watched  # type: ignore[method-assign]
-    lab.start()
-    assert len(lab.batches()) == 20
+    harness.partition.read = watched  # type: ignore[method-assign]
+    harness.start()
+    assert len(harness.batches()) == 20
     assert sizes == {300}
 
 
 @pytest.mark.settings("share.coordinator.write.timeout.ms")
 def test_writes_that_are_not_replicated_in_time() -> None:
-    lab = ShareStateHarness(share_coordinator_write_timeout_ms=700)
-    lab.initialize()
-    lab.partition.commits = False
-    pending = lab.ask_write((0, 0, ACKNOWLEDGED, 1))
-    lab.clock.advance(699)
+    harness = ShareStateHarness(share_coordinator_write_timeout_ms=700)
+    harness.initialize()
+    harness.partition.commits = False
+    pending = harness.ask_write((0, 0, ACKNOWLEDGED, 1))
+    harness.clock.advance(699)
     assert not pending.is_resolved
-    lab.clock.advance(1)
+    harness.clock.advance(1)
     assert pending.result().code == errors.COORDINATOR_NOT_AVAILABLE
 
 
 def test_batches_that_end_before_they_begin() -> None:
     """Kafka fails with a null pointer here."""
-    lab = ShareStateHarness()
-    lab.initialize()
-    assert lab.write((9, 5, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
-    assert lab.batches() == []
+    harness = ShareStateHarness()
+    harness.initialize()
+    assert harness.write((9, 5, ACKNOWLEDGED, 1)) == errors.INVALID_REQUEST
+    assert harness.batches() == []

@@ -17,49 +17,49 @@ from tests.coordinators.transaction_harness import TransactionHarness
 
 
 @pytest.fixture
-def lab():
+def harness():
     return TransactionHarness()
 
 
-def stored(lab):
-    return [transaction_of(record) for record in lab.partition.records()]
+def stored(harness):
+    return [transaction_of(record) for record in harness.partition.records()]
 
 
-def shard_with(lab, transaction):
-    clock = Runtime(lab.clock).kafka_clock
+def shard_with(harness, transaction):
+    clock = Runtime(harness.clock).kafka_clock
     shard = TransactionShard(
-        ShardDependencies(TransactionSettings(), clock, lab.new_id, lambda: 2, None), lab.partition
+        ShardDependencies(TransactionSettings(), clock, harness.new_id, lambda: 2, None), harness.partition
     )
     shard.apply(record_of("x", transaction, 2))
     return shard
 
 
-def test_a_request_with_an_old_and_a_new_partition_adds_the_new_one(lab):
-    producer = lab.init()
-    lab.add(producer, ("t", 0))
-    assert lab.add(producer, ("t", 0), ("u", 1)) == NONE
-    written = len(stored(lab))
-    assert [lab.add(producer, ("t", 0), ("u", 1)), lab.add(producer, ("u", 1))] == [NONE, NONE]
-    assert len(stored(lab)) == written, "repeated requests write nothing"
-    lab.end(producer)
-    assert lab.markers() == [("t", 0, True), ("u", 1, True)]
+def test_a_request_with_an_old_and_a_new_partition_adds_the_new_one(harness):
+    producer = harness.init()
+    harness.add(producer, ("t", 0))
+    assert harness.add(producer, ("t", 0), ("u", 1)) == NONE
+    written = len(stored(harness))
+    assert [harness.add(producer, ("t", 0), ("u", 1)), harness.add(producer, ("u", 1))] == [NONE, NONE]
+    assert len(stored(harness)) == written, "repeated requests write nothing"
+    harness.end(producer)
+    assert harness.markers() == [("t", 0, True), ("u", 1, True)]
 
 
-def test_a_transaction_begins_with_its_first_partition(lab):
+def test_a_transaction_begins_with_its_first_partition(harness):
     """So later partitions do not extend its timeout. Each change has its own time, by which idle ids expire."""
-    lab.leaders[1].is_slow = True
-    began_ms, producer = lab.clock.time_ms(), lab.init()
+    harness.leaders[1].is_slow = True
+    began_ms, producer = harness.clock.time_ms(), harness.init()
     for step in (
-        lambda: lab.add(producer, ("t", 0)),
-        lambda: lab.add(producer, ("t", 1)),
-        lambda: lab.end(producer),
-        lab.leaders[1].respond,
-        lambda: lab.end(ProducerEpoch(producer.id, 1), commit=False),
-        lab.init,
+        lambda: harness.add(producer, ("t", 0)),
+        lambda: harness.add(producer, ("t", 1)),
+        lambda: harness.end(producer),
+        harness.leaders[1].respond,
+        lambda: harness.end(ProducerEpoch(producer.id, 1), commit=False),
+        harness.init,
     ):
-        lab.clock.advance(10)
+        harness.clock.advance(10)
         step()
-    rows = [(each.state.text, max(each.start_ms - began_ms, -1), each.update_ms - began_ms) for each in stored(lab)]
+    rows = [(each.state.text, max(each.start_ms - began_ms, -1), each.update_ms - began_ms) for each in stored(harness)]
     assert rows == [
         ("Empty", -1, 0),
         ("Ongoing", 10, 10),
@@ -73,67 +73,74 @@ def test_a_transaction_begins_with_its_first_partition(lab):
 
 
 @pytest.mark.parametrize("client_version", [0, 2])
-def test_only_the_current_producer_ends_a_transaction_and_only_once(lab, client_version):
-    old, older, producer = lab.init(), lab.init(), lab.init()
-    lab.add(producer, client_version=client_version)
+def test_only_the_current_producer_ends_a_transaction_and_only_once(harness, client_version):
+    old, older, producer = harness.init(), harness.init(), harness.init()
+    harness.add(producer, client_version=client_version)
     others = (old, older, ProducerEpoch(7, producer.epoch))
-    assert [lab.end_code(other, client_version=client_version) for other in others] == [FENCED, FENCED, MAPPING]
-    lab.leaders[1].is_slow = True
-    lab.end(producer, client_version=client_version)
-    assert lab.end_code(producer, client_version=client_version) == CONCURRENT
-    lab.leaders[1].respond()
-    assert lab.end_code(old, commit=False, client_version=client_version) == FENCED
-    assert lab.markers() == [("t", 0, True)]
+    assert [harness.end_code(other, client_version=client_version) for other in others] == [FENCED, FENCED, MAPPING]
+    harness.leaders[1].is_slow = True
+    harness.end(producer, client_version=client_version)
+    assert harness.end_code(producer, client_version=client_version) == CONCURRENT
+    harness.leaders[1].respond()
+    assert harness.end_code(old, commit=False, client_version=client_version) == FENCED
+    assert harness.markers() == [("t", 0, True)]
 
 
-def test_another_producer_id_cannot_continue_or_abort(lab):
-    producer = lab.init()
+def test_another_producer_id_cannot_continue_or_abort(harness):
+    producer = harness.init()
     stranger = ProducerEpoch(7, producer.epoch)
-    assert lab.init_code(stranger) == FENCED
-    lab.add(producer)
-    assert [lab.init_code(stranger), lab.init_code(ProducerEpoch(7, MAX - 1)), lab.state()] == [
+    assert harness.init_code(stranger) == FENCED
+    harness.add(producer)
+    assert [harness.init_code(stranger), harness.init_code(ProducerEpoch(7, MAX - 1)), harness.state()] == [
         FENCED,
         FENCED,
         "Ongoing",
     ]
 
 
-def test_a_producer_continues_after_its_id_has_expired(lab):
-    assert lab.init(ProducerEpoch(7, 3)) == ProducerEpoch(1000, 0)
+def test_a_producer_continues_after_its_id_has_expired(harness):
+    assert harness.init(ProducerEpoch(7, 3)) == ProducerEpoch(1000, 0)
 
 
-def test_a_fenced_producer_gets_no_new_id_when_epochs_run_out(lab):
-    at(lab, MAX - 1)
-    assert lab.init_code(ProducerEpoch(500, 5)) == FENCED
+def test_a_fenced_producer_gets_no_new_id_when_epochs_run_out(harness):
+    at(harness, MAX - 1)
+    assert harness.init_code(ProducerEpoch(500, 5)) == FENCED
 
 
 def test_a_producer_that_old_rules_have_fenced_stays_fenced():
-    lab = TransactionHarness(1)
-    first = lab.init()
-    lab.add(lab.init(first), client_version=1)
-    assert [lab.init_code(), lab.init_code(first)] == [CONCURRENT, FENCED]
+    harness = TransactionHarness(1)
+    first = harness.init()
+    harness.add(harness.init(first), client_version=1)
+    assert [harness.init_code(), harness.init_code(first)] == [CONCURRENT, FENCED]
 
 
-def test_only_the_last_epoch_of_the_former_id_repeats_its_end(lab):
-    last = at(lab, MAX - 1)
-    lab.add(last)
-    after = lab.end(last)
-    assert [lab.end_code(ProducerEpoch(7, MAX - 1)), lab.end_code(ProducerEpoch(500, 3))] == [MAPPING, MAPPING]
-    lab.add(after)
-    assert [lab.init_code(last), lab.init_code(ProducerEpoch(500, 0)), lab.state()] == [FENCED, FENCED, "Ongoing"]
-    lab.end(after)
-    assert lab.end_code(last) == MAPPING
-    assert [(each.previous_producer_id, each.next_producer_id) for each in stored(lab)[2:]] == [
+def test_only_the_last_epoch_of_the_former_id_repeats_its_end(harness):
+    last = at(harness, MAX - 1)
+    harness.add(last)
+    after = harness.end(last)
+    assert [harness.end_code(ProducerEpoch(7, MAX - 1)), harness.end_code(ProducerEpoch(500, 3))] == [MAPPING, MAPPING]
+    harness.add(after)
+    assert [harness.init_code(last), harness.init_code(ProducerEpoch(500, 0)), harness.state()] == [
+        FENCED,
+        FENCED,
+        "Ongoing",
+    ]
+    harness.end(after)
+    assert harness.end_code(last) == MAPPING
+    assert [(each.previous_producer_id, each.next_producer_id) for each in stored(harness)[2:]] == [
         (500, 1000), (500, -1), (1000, -1), (1000, -1), (1000, -1),
     ]  # fmt: skip
 
 
-def test_an_older_epoch_of_the_former_id_cannot_continue(lab):
-    at(lab, MAX - 1)
-    after = lab.init()
-    assert [lab.init_code(ProducerEpoch(500, after.epoch)), stored(lab)[-1].previous_producer_id] == [FENCED, 500]
-    assert lab.init(after) == ProducerEpoch(1000, 1)
-    assert stored(lab)[-1].previous_producer_id == 1000
+def test_an_older_epoch_of_the_former_id_cannot_continue(harness):
+    at(harness, MAX - 1)
+    after = harness.init()
+    assert [harness.init_code(ProducerEpoch(500, after.epoch)), stored(harness)[-1].previous_producer_id] == [
+        FENCED,
+        500,
+    ]
+    assert harness.init(after) == ProducerEpoch(1000, 1)
+    assert stored(harness)[-1].previous_producer_id == 1000
 
 
 @pytest.mark.parametrize(
@@ -145,22 +152,22 @@ def test_an_older_epoch_of_the_former_id_cannot_continue(lab):
         (TransactionState.PREPARE_COMMIT, 100, 101, False),
     ],
 )
-def test_timeouts_are_checked_again_at_the_abort(lab, state, timeout_ms, age_ms, is_aborted):
+def test_timeouts_are_checked_again_at_the_abort(harness, state, timeout_ms, age_ms, is_aborted):
     """The producer may have committed, or begun its next transaction, since the list was made."""
-    shard = shard_with(lab, Transaction(500, 0, timeout_ms, state, start_ms=lab.clock.time_ms() - age_ms))
+    shard = shard_with(harness, Transaction(500, 0, timeout_ms, state, start_ms=harness.clock.time_ms() - age_ms))
     assert shard.timed_out() == ["x"] * is_aborted
     assert bool(shard.abort_timed_out("x").records) == is_aborted
     assert not shard.abort_timed_out("unknown").records
 
 
-def test_an_ended_transaction_does_not_time_out(lab):
+def test_an_ended_transaction_does_not_time_out(harness):
     ongoing = Transaction(500, 0, 100, TransactionState.ONGOING, start_ms=0)
-    shard = shard_with(lab, ongoing)
+    shard = shard_with(harness, ongoing)
     shard.apply(record_of("x", ongoing._replace(state=TransactionState.COMPLETE_COMMIT), 2))
     assert shard.timed_out() == []
 
 
 @pytest.mark.parametrize("state", list(TransactionState)[:6])
-def test_only_ids_without_a_transaction_expire(lab, state):
-    shard = shard_with(lab, Transaction(500, 0, NO_TIMEOUT_MS, state, update_ms=0))
+def test_only_ids_without_a_transaction_expire(harness, state):
+    shard = shard_with(harness, Transaction(500, 0, NO_TIMEOUT_MS, state, update_ms=0))
     assert any(shard.clean_up()) == (state.text in ("Empty", "CompleteCommit", "CompleteAbort"))

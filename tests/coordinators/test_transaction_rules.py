@@ -17,56 +17,56 @@ MAX = 32767
 
 
 @pytest.fixture
-def lab() -> TransactionHarness:
+def harness() -> TransactionHarness:
     return TransactionHarness()
 
 
-def at(lab: TransactionHarness, epoch: int, **fields: Any) -> ProducerEpoch:
+def at(harness: TransactionHarness, epoch: int, **fields: Any) -> ProducerEpoch:
     """A coordinator that has loaded an id with a certain epoch."""
     state = fields.pop("state", TransactionState.EMPTY)
     transaction = Transaction(
-        500, epoch, 60000, state, start_ms=lab.clock.time_ms(), previous_producer_id=500, **fields
+        500, epoch, 60000, state, start_ms=harness.clock.time_ms(), previous_producer_id=500, **fields
     )
-    CoordinatorLog(lab.partition, lab.clock).append([record_of("x", transaction, 2)])
-    lab.start()
+    CoordinatorLog(harness.partition, harness.clock).append([record_of("x", transaction, 2)])
+    harness.start()
     return ProducerEpoch(500, epoch)
 
 
-def test_a_second_producer_fences_the_first(lab: TransactionHarness) -> None:
-    first, second = lab.init(), lab.init()
+def test_a_second_producer_fences_the_first(harness: TransactionHarness) -> None:
+    first, second = harness.init(), harness.init()
     assert second == ProducerEpoch(first.id, 1)
-    assert [lab.add(first), lab.end_code(first), lab.init_code(first)] == [FENCED] * 3
-    assert lab.add(second) == NONE
+    assert [harness.add(first), harness.end_code(first), harness.init_code(first)] == [FENCED] * 3
+    assert harness.add(second) == NONE
 
 
-def test_a_producer_continues_after_an_error(lab: TransactionHarness) -> None:
+def test_a_producer_continues_after_an_error(harness: TransactionHarness) -> None:
     """KIP-360, also if the response was lost."""
-    first = lab.init()
-    second = lab.init(first)
-    assert second == lab.init(first) == ProducerEpoch(first.id, 1)
-    assert lab.init(second).epoch == 2
-    assert lab.init_code(first) == FENCED
-    assert lab.init_code(ProducerEpoch(1, 0)) == FENCED
+    first = harness.init()
+    second = harness.init(first)
+    assert second == harness.init(first) == ProducerEpoch(first.id, 1)
+    assert harness.init(second).epoch == 2
+    assert harness.init_code(first) == FENCED
+    assert harness.init_code(ProducerEpoch(1, 0)) == FENCED
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])
 def test_an_open_transaction_is_aborted_first(version: int) -> None:
-    lab = TransactionHarness(version)
-    first = lab.init()
-    lab.add(first, client_version=version)
-    assert lab.init_code() == CONCURRENT
-    assert (lab.state(), lab.markers()) == ("CompleteAbort", [("t", 0, False)])
-    assert [marker.producer_epoch for marker in lab.all_markers()] == [1]
-    assert lab.add(first) == FENCED
-    assert lab.init() == ProducerEpoch(first.id, 2)
+    harness = TransactionHarness(version)
+    first = harness.init()
+    harness.add(first, client_version=version)
+    assert harness.init_code() == CONCURRENT
+    assert (harness.state(), harness.markers()) == ("CompleteAbort", [("t", 0, False)])
+    assert [marker.producer_epoch for marker in harness.all_markers()] == [1]
+    assert harness.add(first) == FENCED
+    assert harness.init() == ProducerEpoch(first.id, 2)
 
 
-def test_requests_for_unknown_ids(lab: TransactionHarness) -> None:
+def test_requests_for_unknown_ids(harness: TransactionHarness) -> None:
     producer = ProducerEpoch(1, 0)
-    assert [lab.add(producer), lab.end_code(producer)] == [MAPPING] * 2
-    lab.init()
-    assert [lab.add(producer), lab.end_code(producer)] == [MAPPING] * 2
-    assert [lab.add(producer, name=""), lab.end_code(producer, name=""), lab.init_code(name="")] == [
+    assert [harness.add(producer), harness.end_code(producer)] == [MAPPING] * 2
+    harness.init()
+    assert [harness.add(producer), harness.end_code(producer)] == [MAPPING] * 2
+    assert [harness.add(producer, name=""), harness.end_code(producer, name=""), harness.init_code(name="")] == [
         errors.INVALID_REQUEST
     ] * 3
 
@@ -85,18 +85,18 @@ def test_requests_for_unknown_ids(lab: TransactionHarness) -> None:
 def test_end_without_a_transaction(before: str, commit: bool, by_current: int, by_previous: int) -> None:
     """With epochs that increase, a repeated request can be told from the next transaction."""
     for previous, expected in ((False, by_current), (True, by_previous)):
-        lab = TransactionHarness()
-        producer = current = lab.init(lab.init())
+        harness = TransactionHarness()
+        producer = current = harness.init(harness.init())
         if before != "Empty":
-            lab.add(producer)
-            current = lab.end(producer, before == "CompleteCommit")
+            harness.add(producer)
+            current = harness.end(producer, before == "CompleteCommit")
         else:
             producer = ProducerEpoch(producer.id, producer.epoch - 1)
-        assert lab.state() == before
+        assert harness.state() == before
         asked = producer if previous else current
-        assert lab.end_code(asked, commit) == expected
+        assert harness.end_code(asked, commit) == expected
         if expected == NONE:
-            assert lab.end(asked, commit).epoch == current.epoch + (not previous)
+            assert harness.end(asked, commit).epoch == current.epoch + (not previous)
 
 
 @pytest.mark.parametrize(
@@ -111,62 +111,62 @@ def test_end_without_a_transaction(before: str, commit: bool, by_current: int, b
     ],
 )
 def test_end_without_a_transaction_by_old_clients(
-    lab: TransactionHarness, before: str, commit: bool, code: int
+    harness: TransactionHarness, before: str, commit: bool, code: int
 ) -> None:
-    producer = lab.init()
+    producer = harness.init()
     if before != "Empty":
-        lab.add(producer, client_version=0)
-        lab.end(producer, before == "CompleteCommit", client_version=0)
-    assert lab.state() == before
-    assert lab.end_code(producer, commit, client_version=0) == code
+        harness.add(producer, client_version=0)
+        harness.end(producer, before == "CompleteCommit", client_version=0)
+    assert harness.state() == before
+    assert harness.end_code(producer, commit, client_version=0) == code
 
 
-def test_epochs_run_out(lab: TransactionHarness) -> None:
-    last = at(lab, MAX - 1)
-    lab.add(last)
-    after = lab.end(last)
+def test_epochs_run_out(harness: TransactionHarness) -> None:
+    last = at(harness, MAX - 1)
+    harness.add(last)
+    after = harness.end(last)
     assert after == ProducerEpoch(1000, 0)
-    assert [(m.producer_id, m.producer_epoch) for m in lab.all_markers()] == [(500, MAX)]
-    assert lab.end(last) == after  # the response was lost
-    assert lab.add(last) == MAPPING
-    assert lab.add(after) == NONE
+    assert [(m.producer_id, m.producer_epoch) for m in harness.all_markers()] == [(500, MAX)]
+    assert harness.end(last) == after  # the response was lost
+    assert harness.add(last) == MAPPING
+    assert harness.add(after) == NONE
 
 
 @pytest.mark.parametrize("is_known", [True, False])
-def test_epochs_run_out_with_init_producer_id(lab: TransactionHarness, is_known: bool) -> None:
-    last = at(lab, MAX - 1)
-    after = lab.init(last if is_known else None)
+def test_epochs_run_out_with_init_producer_id(harness: TransactionHarness, is_known: bool) -> None:
+    last = at(harness, MAX - 1)
+    after = harness.init(last if is_known else None)
     assert after == ProducerEpoch(1000, 0)
     if is_known:
-        assert lab.init(last) == after
+        assert harness.init(last) == after
     else:
-        assert lab.init_code(last) == FENCED
+        assert harness.init_code(last) == FENCED
 
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_the_last_epoch_can_be_fenced(version: int) -> None:
-    lab = TransactionHarness(version)
-    last = at(lab, MAX - 1)
-    lab.add(last, client_version=version)
-    assert lab.init_code() == CONCURRENT
-    assert [marker.producer_epoch for marker in lab.all_markers()] == [MAX]
-    after = lab.init()
+    harness = TransactionHarness(version)
+    last = at(harness, MAX - 1)
+    harness.add(last, client_version=version)
+    assert harness.init_code() == CONCURRENT
+    assert [marker.producer_epoch for marker in harness.all_markers()] == [MAX]
+    after = harness.init()
     assert after.id != last.id
-    assert lab.add(last) == MAPPING
+    assert harness.add(last) == MAPPING
 
 
 @pytest.mark.parametrize(
     ("timeout_ms", "code"),
     [(0, errors.INVALID_TRANSACTION_TIMEOUT), (-1, errors.INVALID_TRANSACTION_TIMEOUT), (1, NONE), (900000, NONE)],
 )
-def test_timeouts_of_producers(lab: TransactionHarness, timeout_ms: int, code: int) -> None:
-    assert lab.init_code(timeout_ms=timeout_ms) == code
+def test_timeouts_of_producers(harness: TransactionHarness, timeout_ms: int, code: int) -> None:
+    assert harness.init_code(timeout_ms=timeout_ms) == code
 
 
-def test_verification(lab: TransactionHarness) -> None:
-    producer = lab.init()
-    lab.add(producer, ("t", 0))
-    verify = lab.coordinator.verify_partitions
+def test_verification(harness: TransactionHarness) -> None:
+    producer = harness.init()
+    harness.add(producer, ("t", 0))
+    verify = harness.coordinator.verify_partitions
     both = frozenset({("t", 0), ("t", 1)})
     assert verify("x", producer, both) == {("t", 0): NONE, ("t", 1): errors.TRANSACTION_ABORTABLE}
     for name, asked, code in (
@@ -176,13 +176,13 @@ def test_verification(lab: TransactionHarness) -> None:
         ("x", ProducerEpoch(producer.id, 1), FENCED),
     ):
         assert verify(name, asked, both) == dict.fromkeys(both, code)
-    lab.leaders[1].is_slow = True
-    after = lab.end(producer)
+    harness.leaders[1].is_slow = True
+    after = harness.end(producer)
     assert verify("x", after, both) == dict.fromkeys(both, CONCURRENT)
 
 
-def test_no_producer_ids(lab: TransactionHarness) -> None:
-    lab.no_ids = True
-    assert lab.init_code() == errors.COORDINATOR_LOAD_IN_PROGRESS
-    lab.no_ids = False
-    assert lab.init_code() == NONE
+def test_no_producer_ids(harness: TransactionHarness) -> None:
+    harness.no_ids = True
+    assert harness.init_code() == errors.COORDINATOR_LOAD_IN_PROGRESS
+    harness.no_ids = False
+    assert harness.init_code() == NONE

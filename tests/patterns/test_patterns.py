@@ -13,90 +13,90 @@ from tests.counting import bytecodes
 
 
 @pytest.fixture
-async def lab() -> ConsumerHarness:
+async def harness() -> ConsumerHarness:
     return ConsumerHarness(orders=2, payments=1, other=1)
 
 
-def reader(lab: ConsumerHarness, pattern: str, member_id: str = "a") -> Consumer:
-    member = lab.consumer(member_id, subscribed_topic_names=None, subscribed_topic_regex=pattern).join()
-    lab.advance(0)
+def reader(harness: ConsumerHarness, pattern: str, member_id: str = "a") -> Consumer:
+    member = harness.consumer(member_id, subscribed_topic_names=None, subscribed_topic_regex=pattern).join()
+    harness.advance(0)
     return member
 
 
-async def test_topics_are_found(lab: ConsumerHarness) -> None:
-    member = reader(lab, "orders|pay.*")
+async def test_topics_are_found(harness: ConsumerHarness) -> None:
+    member = reader(harness, "orders|pay.*")
     assert member.owned == {}, "the topics are not known yet"
     assert member.beat() == 0
     assert member.owned == {"orders": [0, 1], "payments": [0]}
-    assert lab.described().members[0].subscribed_topic_regex == "orders|pay.*"
+    assert harness.described().members[0].subscribed_topic_regex == "orders|pay.*"
 
 
-async def test_new_topics_are_found_at_the_earliest_after_ten_seconds(lab: ConsumerHarness) -> None:
-    member = reader(lab, "pay.*")
+async def test_new_topics_are_found_at_the_earliest_after_ten_seconds(harness: ConsumerHarness) -> None:
+    member = reader(harness, "pay.*")
     member.beat()
-    lab.create("payslips", 1)
-    lab.advance(10000)
+    harness.create("payslips", 1)
+    harness.advance(10000)
     member.beat()
-    lab.advance(0)
+    harness.advance(0)
     member.beat()
     assert member.owned == {"payments": [0]}
-    lab.advance(1)
+    harness.advance(1)
     member.beat()
-    lab.advance(0)
+    harness.advance(0)
     member.beat()
     assert member.owned == {"payments": [0], "payslips": [0]}
 
 
-async def test_hidden_topics_are_left_out(lab: ConsumerHarness) -> None:
-    lab.hidden = {"payments"}
-    member = reader(lab, ".*")
+async def test_hidden_topics_are_left_out(harness: ConsumerHarness) -> None:
+    harness.hidden = {"payments"}
+    member = reader(harness, ".*")
     member.beat()
     assert member.owned.keys() == {"orders", "other"}
 
 
-async def test_groups_with_hidden_topics_are_not_described(lab: ConsumerHarness) -> None:
-    lab.settle(reader(lab, "orders"))
-    lab.hidden = {"payments"}
-    assert len(lab.described().members) == 1
-    lab.hidden = {"orders"}
-    described = lab.described()
+async def test_groups_with_hidden_topics_are_not_described(harness: ConsumerHarness) -> None:
+    harness.settle(reader(harness, "orders"))
+    harness.hidden = {"payments"}
+    assert len(harness.described().members) == 1
+    harness.hidden = {"orders"}
+    described = harness.described()
     assert (described.error_code, described.members) == (errors.TOPIC_AUTHORIZATION_FAILED, [])
 
 
-async def test_invalid_patterns(lab: ConsumerHarness) -> None:
-    member = lab.consumer("a", subscribed_topic_names=None, subscribed_topic_regex="a(?=b)")
+async def test_invalid_patterns(harness: ConsumerHarness) -> None:
+    member = harness.consumer("a", subscribed_topic_names=None, subscribed_topic_regex="a(?=b)")
     assert member.ask_join() == errors.INVALID_REGULAR_EXPRESSION
     assert member.message == (
         "SubscribedTopicRegex `a(?=b)` is not a valid regular expression: invalid or unsupported Perl syntax."
     )
 
 
-async def test_a_pattern_is_forgotten_with_its_last_member(lab: ConsumerHarness) -> None:
-    first, second = reader(lab, "other"), reader(lab, "other", "b")
-    lab.settle(first, second)
+async def test_a_pattern_is_forgotten_with_its_last_member(harness: ConsumerHarness) -> None:
+    first, second = reader(harness, "other"), reader(harness, "other", "b")
+    harness.settle(first, second)
     first.leave()
     assert second.beat() == 0 and second.owned == {"other": [0]}
     assert second.beat(subscribed_topic_regex="", subscribed_topic_names=["orders"]) == 0
-    lab.settle(second)
+    harness.settle(second)
     assert second.owned == {"orders": [0, 1]}
-    lab.restart()
+    harness.restart()
     assert second.beat() == 0 and second.owned == {"orders": [0, 1]}
 
 
-async def test_thousands_of_topics_are_searched_in_steps(lab: ConsumerHarness) -> None:
+async def test_thousands_of_topics_are_searched_in_steps(harness: ConsumerHarness) -> None:
     for number in range(1200):
-        lab.create(f"many-{number}", 1)
-    member = reader(lab, "many-.*7")
-    lab.advance(0)
-    lab.advance(0)
+        harness.create(f"many-{number}", 1)
+    member = reader(harness, "many-.*7")
+    harness.advance(0)
+    harness.advance(0)
     member.beat()
     assert len(member.owned) == 120
 
 
-async def test_a_thousand_names_as_alternatives(lab: ConsumerHarness) -> None:
+async def test_a_thousand_names_as_alternatives(harness: ConsumerHarness) -> None:
     for name in ("prod.orders.tenant-0999.v1", "prod.orders.tenant-1000.v1"):
-        lab.create(name, 1)
-    member = reader(lab, "|".join(rf"prod\.orders\.tenant-{number:04}\.v1" for number in range(1000)))
+        harness.create(name, 1)
+    member = reader(harness, "|".join(rf"prod\.orders\.tenant-{number:04}\.v1" for number in range(1000)))
     member.beat()
     assert member.owned == {"prod.orders.tenant-0999.v1": [0]}
 

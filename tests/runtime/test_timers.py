@@ -11,7 +11,7 @@ from klamm.runtime.timers import Timers
 from tests.clock import FakeClock
 
 
-class Lab:
+class TimerHarness:
     def __init__(self) -> None:
         self.clock = FakeClock()
         self.fired: list[tuple[str, float]] = []
@@ -22,30 +22,30 @@ class Lab:
 
 
 def test_timers_fire_in_the_order_of_their_times() -> None:
-    lab = Lab()
+    harness = TimerHarness()
     for key, delay_ms in (("c", 30), ("a", 10), ("b", 20), ("b2", 20), ("now", 0), ("past", -5)):
-        lab.set(key, delay_ms)
-    lab.clock.advance(100)
-    assert lab.fired == [("now", 0), ("past", 0), ("a", 10), ("b", 20), ("b2", 20), ("c", 30)]
+        harness.set(key, delay_ms)
+    harness.clock.advance(100)
+    assert harness.fired == [("now", 0), ("past", 0), ("a", 10), ("b", 20), ("b2", 20), ("c", 30)]
 
 
 def test_a_timer_that_returns_to_an_earlier_time_fires_once() -> None:
-    lab = Lab()
+    harness = TimerHarness()
     for delay_ms in (10, 5, 10):
-        lab.set("a", delay_ms)
-    lab.set("b", 20)
-    lab.clock.advance(50)
-    assert lab.fired == [("a", 10), ("b", 20)]
+        harness.set("a", delay_ms)
+    harness.set("b", 20)
+    harness.clock.advance(50)
+    assert harness.fired == [("a", 10), ("b", 20)]
 
 
 def test_many_timers_need_one_of_the_clock() -> None:
-    lab = Lab()
+    harness = TimerHarness()
     for number in range(1000):
-        lab.set(str(number), 1000 - number)
-    assert (len(lab.timers), lab.clock.pending) == (1000, 1)
+        harness.set(str(number), 1000 - number)
+    assert (len(harness.timers), harness.clock.pending) == (1000, 1)
     for number in range(1000):
-        lab.timers.cancel(str(number))
-    assert (len(lab.timers), lab.clock.pending) == (0, 0)
+        harness.timers.cancel(str(number))
+    assert (len(harness.timers), harness.clock.pending) == (0, 0)
 
 
 def test_due_timers_can_be_taken_together() -> None:
@@ -61,24 +61,24 @@ def test_due_timers_can_be_taken_together() -> None:
 
 
 def test_nothing_fires_after_close() -> None:
-    lab = Lab()
-    lab.set("a", 10)
-    lab.timers.close()
-    lab.clock.advance(20)
-    assert (lab.fired, lab.clock.pending) == ([], 0)
+    harness = TimerHarness()
+    harness.set("a", 10)
+    harness.timers.close()
+    harness.clock.advance(20)
+    assert (harness.fired, harness.clock.pending) == ([], 0)
 
 
 def test_a_cancelled_timer_keeps_no_command() -> None:
-    lab = Lab()
+    harness = TimerHarness()
 
     def command() -> None:
         pass
 
-    lab.set("other", 10)
-    lab.timers.set("a", 20, command)
+    harness.set("other", 10)
+    harness.timers.set("a", 20, command)
     kept = weakref.ref(command)
     del command
-    lab.timers.cancel("a")
+    harness.timers.cancel("a")
     assert kept() is None
 
 
@@ -93,21 +93,21 @@ def test_a_cancelled_timer_keeps_no_command() -> None:
     )
 )
 def test_each_timer_fires_once_at_its_last_time(steps: list[tuple[str, int, int]]) -> None:
-    lab = Lab()
+    harness = TimerHarness()
     due: dict[str, float] = {}
     expected = []
     for step, key, value in [*steps, ("advance", 0, 100)]:
-        now_ms = lab.clock.monotonic_ms()
+        now_ms = harness.clock.monotonic_ms()
         if step == "set":
-            lab.set(str(key), value)
+            harness.set(str(key), value)
             due[str(key)] = now_ms + value
         elif step == "cancel":
-            lab.timers.cancel(str(key))
+            harness.timers.cancel(str(key))
             due.pop(str(key), None)
         else:
-            lab.clock.advance(value)
+            harness.clock.advance(value)
             passed = {name: at_ms for name, at_ms in due.items() if at_ms <= now_ms + value}
             expected += sorted(passed.items())
             due = {name: at_ms for name, at_ms in due.items() if name not in passed}
-    assert sorted(lab.fired) == sorted(expected)
-    assert lab.clock.pending == len(lab.timers) == 0
+    assert sorted(harness.fired) == sorted(expected)
+    assert harness.clock.pending == len(harness.timers) == 0

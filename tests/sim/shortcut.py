@@ -45,8 +45,8 @@ from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Listener
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.system.calls import SYSTEM
-from tests.server.replication import replication_lab
-from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
+from tests.server.replication import replication_harness
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, ReplicationHarness
 from tests.sim.sim_callbacks import raising_callbacks
 
 NOW_MS = 1_790_000_000_000
@@ -114,7 +114,7 @@ class Side:
     """One broker with two topics. Its first two clients fetch."""
 
     def __init__(self, is_native: bool) -> None:
-        self.lab, self.is_native, self.clients = Lab(), is_native, []
+        self.harness, self.is_native, self.clients = ReplicationHarness(), is_native, []
         self.told = []
 
     async def start(self, folder: str | None) -> None:
@@ -122,18 +122,18 @@ class Side:
         self.path = folder or "/data"
         with (
             mock.patch.object(Listener, "start", return_value=9092),
-            mock.patch.object(replication_lab, "MemoryDisk", RealDisk if folder else MemoryDisk),
+            mock.patch.object(replication_harness, "MemoryDisk", RealDisk if folder else MemoryDisk),
         ):
-            await self.lab.start(1, dirs=(self.path,))
-        self.broker = self.lab[1]
+            await self.harness.start(1, dirs=(self.path,))
+        self.broker = self.harness[1]
         self.broker.broker.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
         self.broker.listener.is_turn_over = lambda: False
-        self.lab.create([1], partitions=PARTITIONS)
+        self.harness.create([1], partitions=PARTITIONS)
         partition = m.PartitionRecord(
             partition_id=0, topic_id=OTHER_ID, replicas=[1], isr=[1], removing_replicas=[], adding_replicas=[],
             leader=1, leader_epoch=0, partition_epoch=0, directories=[bytes(15) + b"\1"],
         )  # fmt: skip
-        self.lab.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
+        self.harness.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
         for _ in range(4):
             self.clients.append(Client(self))
 
@@ -319,7 +319,7 @@ class Run:
         changes[name] = self.random.choice(SETTINGS[name])
         rows = [m.ConfigRecord(resource_type=2, resource_name=TOPIC, name=n, value=v) for n, v in changes.items()]
         for side in self.sides:
-            side.lab.publish(*rows)
+            side.harness.publish(*rows)
 
     def change_leader(self) -> None:
         index = self.random.randrange(PARTITIONS)
@@ -329,7 +329,7 @@ class Run:
         ])  # fmt: skip
         for side in self.sides:
             for change in changes:
-                side.lab.change(index, **change)
+                side.harness.change(index, **change)
 
     def use_transaction(self) -> None:
         """A coordinator begins or ends one of a producer, which may be one of the clients."""
@@ -382,7 +382,7 @@ class Run:
             yield self
         finally:
             for side in reversed(self.sides):
-                await side.lab.stop()
+                await side.harness.stop()
         assert self.sides[0].files() == self.sides[1].files()
 
     def send(self, at: int, *parts: bytes) -> None:

@@ -15,7 +15,7 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.log.disk.memory_disk import MemoryFile
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.record_checks import TakesLong
-from tests.server.replication.replication_lab import TOPIC, TOPIC_ID
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID
 from tests.sim import shortcut
 from tests.sim.shortcut import NOW_MS
 
@@ -64,11 +64,11 @@ class Warm(shortcut.Run):
     def configure(self, settings: dict) -> None:
         rows = [m.ConfigRecord(resource_type=2, resource_name=TOPIC, name=n, value=str(v)) for n, v in settings.items()]
         for side in self.sides:
-            side.lab.publish(*rows)
+            side.harness.publish(*rows)
 
     def change(self, **fields) -> None:
         for side in self.sides:
-            side.lab.change(**fields)
+            side.harness.change(**fields)
 
     def append_marker(self, producer_id: int, is_end: bool) -> None:
         key, value = (records.control_key(records.CONTROL_ABORT), bytes(6)) if is_end else (b"k", b"v")

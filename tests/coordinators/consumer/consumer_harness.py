@@ -91,8 +91,10 @@ class ConsumerHarness(GroupHarness):
 class Consumer:
     """Keeps its epoch and partitions as a client does, and gives up partitions at once."""
 
-    def __init__(self, lab: ConsumerHarness, member_id: str, group: str = "g", version: int = 1, **fields: Any) -> None:
-        self.lab, self.id, self.group, self.version = lab, member_id, group, version
+    def __init__(
+        self, harness: ConsumerHarness, member_id: str, group: str = "g", version: int = 1, **fields: Any
+    ) -> None:
+        self.harness, self.id, self.group, self.version = harness, member_id, group, version
         self.instance = fields.pop("instance_id", None)
         self.fields = {"rebalance_timeout_ms": 60000, "subscribed_topic_names": ["t"], **fields}
         self.epoch = 0
@@ -104,16 +106,16 @@ class Consumer:
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.group, member_id=self.id, member_epoch=epoch, instance_id=self.instance, **fields
         )
-        context = self.lab.context(68, self.version)
-        answer = self.lab.coordinator.consumers.heartbeat(context, request)
+        context = self.harness.context(68, self.version)
+        answer = self.harness.coordinator.consumers.heartbeat(context, request)
         if isinstance(answer, Reply) and not answer.is_resolved:
-            self.lab.advance(0)  # a long pattern is checked in steps
+            self.harness.advance(0)  # a long pattern is checked in steps
         self.answer = result(answer)
         code: int = self.answer.error_code
         if not code:
             self.id, self.epoch = self.answer.member_id, self.answer.member_epoch
             if self.answer.assignment is not None:
-                names = self.lab.image.topics.by_id
+                names = self.harness.image.topics.by_id
                 self.owned = {
                     names[topic.topic_id].name: topic.partitions for topic in self.answer.assignment.topic_partitions
                 }
@@ -129,7 +131,7 @@ class Consumer:
 
     def beat(self, **fields: Any) -> int:
         """A heartbeat with the partitions that it has."""
-        topics = self.lab.image.topics.by_name
+        topics = self.harness.image.topics.by_name
         owned = [
             OwnedTopic(topic_id=topics[name].topic_id, partitions=partitions)
             for name, partitions in self.owned.items()

@@ -27,8 +27,8 @@ steps = st.lists(
 class Clients:
     """Five clients that may read what they own until they learn that they may not, or until their session ends."""
 
-    def __init__(self, lab: ConsumerHarness) -> None:
-        self.lab = lab
+    def __init__(self, harness: ConsumerHarness) -> None:
+        self.harness = harness
         self.clients: dict[int, Consumer] = {}
         self.lives = 0
 
@@ -42,7 +42,7 @@ class Clients:
     def join(self, number: int, topics: list[str]) -> None:
         if number not in self.clients:
             self.lives += 1
-            self.clients[number] = self.lab.consumer(f"m{self.lives}", subscribed_topic_names=topics)
+            self.clients[number] = self.harness.consumer(f"m{self.lives}", subscribed_topic_names=topics)
             self.clients[number].ask_join()
 
     def beat(self, number: int, _: None) -> None:
@@ -72,26 +72,26 @@ class Clients:
 
     def wait(self, _: int, __: None) -> None:
         """Half a session: clients that do not beat in between may not read any more after two."""
-        self.lab.advance(22000)
+        self.harness.advance(22000)
         for number in list(self.clients):
             self.beat(number, None)
 
     def restart(self, _: int, __: None) -> None:
-        self.lab.restart()
+        self.harness.restart()
 
     def grow(self, _: int, __: None) -> None:
-        count = len(self.lab.image.topics.by_name["t"].partitions)
+        count = len(self.harness.image.topics.by_name["t"].partitions)
         if count < 12:
-            self.lab.grow("t", count, count + 1)
+            self.harness.grow("t", count, count + 1)
 
     def refuse(self, _: int, __: None) -> None:
         """The log refuses the records of one round of heartbeats."""
-        self.lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+        self.harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
         for client in self.clients.values():
             before = client.epoch, client.owned
             client.beat()
             client.epoch, client.owned = before
-        self.lab.partition.refuse = 0
+        self.harness.partition.refuse = 0
 
     def owners(self) -> dict[tuple[str, int], list[str]]:
         owners: dict[tuple[str, int], list[str]] = {}
@@ -104,8 +104,8 @@ class Clients:
 
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int, Any]]) -> None:
-    lab = ConsumerHarness(t=5, u=3)
-    clients = Clients(lab)
+    harness = ConsumerHarness(t=5, u=3)
+    clients = Clients(harness)
     for name, number, topics in steps:
         getattr(clients, name)(number, topics)
         shared = {partition: owners for partition, owners in clients.owners().items() if len(owners) > 1}
@@ -117,6 +117,6 @@ async def test_one_owner(steps: list[tuple[str, int, Any]]) -> None:
         for number in list(clients.clients):
             clients.beat(number, None)
     read = {name for client in clients.clients.values() for name in client.fields["subscribed_topic_names"]}
-    partitions = {(name, p) for name in read for p in lab.image.topics.by_name[name].partitions}
+    partitions = {(name, p) for name in read for p in harness.image.topics.by_name[name].partitions}
     assert clients.owners().keys() == partitions
-    assert lab.described().group_state in ("Stable", "Empty", "")
+    assert harness.described().group_state in ("Stable", "Empty", "")

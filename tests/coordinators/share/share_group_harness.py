@@ -125,8 +125,8 @@ class ShareGroupHarness(ConsumerHarness):
 class ShareConsumer:
     """A member that keeps its epoch and partitions as a client does."""
 
-    def __init__(self, lab: ShareGroupHarness, member_id: str, topics: tuple[str, ...], group: str) -> None:
-        self.lab, self.id, self.topics, self.group = lab, member_id, topics, group
+    def __init__(self, harness: ShareGroupHarness, member_id: str, topics: tuple[str, ...], group: str) -> None:
+        self.harness, self.id, self.topics, self.group = harness, member_id, topics, group
         self.epoch = 0
         self.owned: dict[str, list[int]] = {}
         self.answer: Any = None
@@ -134,13 +134,13 @@ class ShareConsumer:
     def send(self, epoch: int, **fields: Any) -> int:
         """One heartbeat with these fields; its error code."""
         values = {"group_id": self.group, "member_id": self.id, "member_epoch": epoch, **fields}
-        context = self.lab.context(76, 1)
-        self.answer = result(self.lab.coordinator.shares.heartbeat(context, ShareGroupHeartbeatRequest(**values)))
+        context = self.harness.context(76, 1)
+        self.answer = result(self.harness.coordinator.shares.heartbeat(context, ShareGroupHeartbeatRequest(**values)))
         code: int = self.answer.error_code
         if not code:
             self.epoch = self.answer.member_epoch
             if self.answer.assignment is not None:
-                names = self.lab.image.topics.by_id
+                names = self.harness.image.topics.by_id
                 self.owned = {names[t.topic_id].name: t.partitions for t in self.answer.assignment.topic_partitions}
         return code
 

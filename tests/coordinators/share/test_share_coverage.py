@@ -29,15 +29,15 @@ steps = st.lists(
 class Members:
     """Five clients of one group, and what happens around them."""
 
-    def __init__(self, lab: ShareGroupHarness) -> None:
-        self.lab = lab
+    def __init__(self, harness: ShareGroupHarness) -> None:
+        self.harness = harness
         self.members: dict[int, ShareConsumer] = {}
         self.lives = 0
 
     def join(self, number: int, topics: tuple[str, ...]) -> None:
         if number not in self.members:
             self.lives += 1
-            self.members[number] = self.lab.sharer(f"m{self.lives}", *topics)
+            self.members[number] = self.harness.sharer(f"m{self.lives}", *topics)
             self.members[number].ask_join()
 
     def beat(self, number: int, _: None = None, **fields: Any) -> None:
@@ -70,47 +70,47 @@ class Members:
             member.leave()
 
     def wait(self, _: int, __: None) -> None:
-        self.lab.advance(22000)
+        self.harness.advance(22000)
         for number in self.members:
             self.beat(number)
 
     def restart(self, _: int, __: None) -> None:
-        self.lab.restart()
+        self.harness.restart()
 
     def grow(self, _: int, __: None) -> None:
-        count = len(self.lab.image.topics.by_name["t"].partitions)
+        count = len(self.harness.image.topics.by_name["t"].partitions)
         if count < 8:
-            self.lab.grow("t", count, count + 1)
+            self.harness.grow("t", count, count + 1)
 
     def delete(self, _: int, __: None) -> None:
         """A topic is deleted, and created again."""
-        self.lab.delete("u")
-        self.lab.create("u", 2)
+        self.harness.delete("u")
+        self.harness.create("u", 2)
 
     def refuse(self, _: int, __: None) -> None:
         """The log refuses the records of one round of heartbeats."""
-        self.lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+        self.harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
         for member in self.members.values():
             member.beat()
-        self.lab.partition.refuse = 0
+        self.harness.partition.refuse = 0
 
     def hold(self, _: int, __: None) -> None:
         """The share coordinator does not respond for a while."""
-        self.lab.states.hold = True
+        self.harness.states.hold = True
 
     def respond(self, _: int, __: None) -> None:
-        self.lab.states.hold, self.lab.states.code = False, 0
-        self.lab.states.respond()
+        self.harness.states.hold, self.harness.states.code = False, 0
+        self.harness.states.respond()
 
     def fail(self, _: int, __: None) -> None:
         """The share coordinator refuses what it is asked until it `respond`s."""
-        self.lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
+        self.harness.states.code = errors.COORDINATOR_NOT_AVAILABLE
 
 
 @given(steps=steps)
 async def test_all_partitions_have_members(steps: list[tuple[str, int, Any]]) -> None:
-    lab = ShareGroupHarness(t=3, u=2)
-    members = Members(lab)
+    harness = ShareGroupHarness(t=3, u=2)
+    members = Members(harness)
     for name, number, topics in steps:
         getattr(members, name)(number, topics)
     members.respond(0, None)
@@ -120,11 +120,11 @@ async def test_all_partitions_have_members(steps: list[tuple[str, int, Any]]) ->
     for _ in range(4):
         for number in members.members:
             members.beat(number)
-    described = lab.described()
+    described = harness.described()
     assert len(described.members) == len(members.members)
     owned = {(t, p) for member in members.members.values() for t, found in member.owned.items() for p in found}
     read = {topic for member in members.members.values() for topic in member.topics}
-    assert owned == {(topic, p) for topic in read for p in lab.image.topics.by_name[topic].partitions}
+    assert owned == {(topic, p) for topic in read for p in harness.image.topics.by_name[topic].partitions}
     assert all(topic in member.topics for member in members.members.values() for topic in member.owned)
     assert {member.epoch for member in members.members.values()} <= {described.group_epoch}
     assert described.group_epoch == described.assignment_epoch

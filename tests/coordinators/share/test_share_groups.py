@@ -22,15 +22,15 @@ def settle(*members: ShareConsumer) -> list[dict[str, list[int]]]:
 
 
 async def test_a_member_gets_partitions_once_they_are_initialized() -> None:
-    lab = ShareGroupHarness(t=3)
-    lab.states.hold = True
-    member = lab.sharer("a").join()
+    harness = ShareGroupHarness(t=3)
+    harness.states.hold = True
+    member = harness.sharer("a").join()
     assert (member.epoch, member.owned) == (2, {})
     assert member.beat() == 0 and member.answer.assignment is None
-    lab.states.respond()
+    harness.states.respond()
     assert member.beat() == 0
     assert (member.epoch, member.owned) == (3, {"t": [0, 1, 2]})
-    (request,) = lab.states.requests
+    (request,) = harness.states.requests
     (topic,) = request.topics
     assert [(row.partition, row.state_epoch, row.start_offset) for row in topic.partitions] == [
         (0, 2, -1),
@@ -40,8 +40,8 @@ async def test_a_member_gets_partitions_once_they_are_initialized() -> None:
 
 
 async def test_members_share_partitions() -> None:
-    lab = ShareGroupHarness(t=2)
-    members = [lab.sharer(name).join() for name in "abcd"]
+    harness = ShareGroupHarness(t=2)
+    members = [harness.sharer(name).join() for name in "abcd"]
     owned = settle(*members)
     assert sorted(partition for each in owned for partition in each["t"]) == [0, 0, 1, 1]
     members[0].leave()
@@ -49,61 +49,61 @@ async def test_members_share_partitions() -> None:
 
 
 async def test_a_refused_initialization_is_repeated() -> None:
-    lab = ShareGroupHarness(t=1)
-    lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
-    member = lab.sharer("a").join()
-    lab.states.code = 0
+    harness = ShareGroupHarness(t=1)
+    harness.states.code = errors.COORDINATOR_NOT_AVAILABLE
+    member = harness.sharer("a").join()
+    harness.states.code = 0
     assert settle(member) == [{"t": [0]}]
-    assert len(lab.states.requests) == 2
+    assert len(harness.states.requests) == 2
 
 
 @pytest.mark.settings("group.share.initialize.retry.interval.ms")
 async def test_an_initialization_without_a_response_is_repeated() -> None:
     overrides = {"group.share.initialize.retry.interval.ms": "20000"}
-    lab = ShareGroupHarness(group_settings(BrokerConfig.load(overrides=overrides, environ={})), t=1)
-    lab.states.hold = True
-    member = lab.sharer("a").join()
+    harness = ShareGroupHarness(group_settings(BrokerConfig.load(overrides=overrides, environ={})), t=1)
+    harness.states.hold = True
+    member = harness.sharer("a").join()
     for _ in range(3):
-        assert len(lab.states.requests) == 1
-        lab.advance(6600)
+        assert len(harness.states.requests) == 1
+        harness.advance(6600)
         member.beat()
-    lab.advance(300)
+    harness.advance(300)
     member.beat()
-    assert len(lab.states.requests) == 2
+    assert len(harness.states.requests) == 2
     # The first one would reset what members have acknowledged by then.
-    key = SharePartitionKey("g", lab.image.topics.by_name["t"].topic_id, 0)
-    assert [is_needed(key) for is_needed in lab.states.is_needed] == [False, True]
-    lab.coordinator.on_resigned(0)
-    assert not lab.states.is_needed[1](key)
+    key = SharePartitionKey("g", harness.image.topics.by_name["t"].topic_id, 0)
+    assert [is_needed(key) for is_needed in harness.states.is_needed] == [False, True]
+    harness.coordinator.on_resigned(0)
+    assert not harness.states.is_needed[1](key)
 
 
 async def test_new_and_deleted_topics() -> None:
-    lab = ShareGroupHarness(t=1, u=2)
-    member = lab.sharer("a", "t", "u").join()
+    harness = ShareGroupHarness(t=1, u=2)
+    member = harness.sharer("a", "t", "u").join()
     assert settle(member) == [{"t": [0], "u": [0, 1]}]
-    lab.grow("t", 1, 3)
+    harness.grow("t", 1, 3)
     assert settle(member) == [{"t": [0, 1, 2], "u": [0, 1]}]
-    lab.delete("u")
-    assert lab.initialized() == {"t": [0, 1, 2]}
+    harness.delete("u")
+    assert harness.initialized() == {"t": [0, 1, 2]}
     assert settle(member) == [{"t": [0, 1, 2]}]
 
 
 async def test_the_assignment_interval() -> None:
-    lab = ShareGroupHarness(t=2)
-    lab.values["share.assignment.interval.ms"] = 1000
-    first = lab.sharer("a").join()
+    harness = ShareGroupHarness(t=2)
+    harness.values["share.assignment.interval.ms"] = 1000
+    first = harness.sharer("a").join()
     assert first.beat() == 0 and first.epoch == 2
-    lab.advance(1000)
+    harness.advance(1000)
     assert settle(first) == [{"t": [0, 1]}]
-    second = lab.sharer("b").join()
+    second = harness.sharer("b").join()
     assert (second.epoch, second.owned) == (3, {})
-    lab.advance(1000)
+    harness.advance(1000)
     assert [len(owned["t"]) for owned in settle(first, second)] == [1, 1]
 
 
 async def test_epochs_fence_members() -> None:
-    lab = ShareGroupHarness(t=1)
-    member = lab.sharer("a").join()
+    harness = ShareGroupHarness(t=1)
+    member = harness.sharer("a").join()
     settle(member)
     assert member.epoch == 3
     assert [member.send(epoch) for epoch in (1, 2, 3, 4)] == [
@@ -112,7 +112,7 @@ async def test_epochs_fence_members() -> None:
         errors.NONE,
         errors.FENCED_MEMBER_EPOCH,
     ]
-    stranger = lab.sharer("b")
+    stranger = harness.sharer("b")
     assert [stranger.send(epoch) for epoch in (3, -1)] == [errors.UNKNOWN_MEMBER_ID] * 2
 
 
@@ -133,82 +133,82 @@ async def test_invalid_heartbeats(fields: dict[str, Any], message: str) -> None:
 
 
 async def test_the_session_ends_without_heartbeats() -> None:
-    lab = ShareGroupHarness(t=2)
-    silent, living = lab.sharer("a").join(), lab.sharer("b").join()
-    lab.advance(44000)
+    harness = ShareGroupHarness(t=2)
+    silent, living = harness.sharer("a").join(), harness.sharer("b").join()
+    harness.advance(44000)
     assert living.beat() == 0
-    lab.advance(2000)
+    harness.advance(2000)
     assert silent.beat() == errors.UNKNOWN_MEMBER_ID
     assert settle(living) == [{"t": [0, 1]}]
 
 
 async def test_a_refused_removal_is_repeated() -> None:
-    lab = ShareGroupHarness(t=1)
-    lab.sharer("a").join()
-    lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
-    lab.advance(45000)
-    lab.partition.refuse = 0
-    assert lab.described().group_state == "Stable"
-    lab.advance(500)
-    assert lab.described().group_state == "Empty"
+    harness = ShareGroupHarness(t=1)
+    harness.sharer("a").join()
+    harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+    harness.advance(45000)
+    harness.partition.refuse = 0
+    assert harness.described().group_state == "Stable"
+    harness.advance(500)
+    assert harness.described().group_state == "Empty"
 
 
 async def test_a_full_group() -> None:
-    lab = ShareGroupHarness(GroupSettings(share=ShareGroupSettings(max_size=1)), t=1)
-    member = lab.sharer("a").join()
-    assert lab.sharer("b").ask_join() == errors.GROUP_MAX_SIZE_REACHED
+    harness = ShareGroupHarness(GroupSettings(share=ShareGroupSettings(max_size=1)), t=1)
+    member = harness.sharer("a").join()
+    assert harness.sharer("b").ask_join() == errors.GROUP_MAX_SIZE_REACHED
     assert member.join().beat() == 0
 
 
 async def test_members_go_on_after_a_restart() -> None:
-    lab = ShareGroupHarness(t=4, u=1)
-    members = [lab.sharer("a").join(), lab.sharer("b", "t", "u").join()]
-    owned, before = settle(*members), lab.described()
-    lab.restart()
-    assert lab.described() == before
+    harness = ShareGroupHarness(t=4, u=1)
+    members = [harness.sharer("a").join(), harness.sharer("b", "t", "u").join()]
+    owned, before = settle(*members), harness.described()
+    harness.restart()
+    assert harness.described() == before
     assert settle(*members) == owned
-    lab.advance(46000)
-    assert lab.described().members == []
+    harness.advance(46000)
+    assert harness.described().members == []
 
 
 async def test_hidden_topics() -> None:
-    lab = ShareGroupHarness(t=1)
-    settle(lab.sharer("a").join())
-    lab.hidden.add("t")
-    assert lab.described().error_code == errors.TOPIC_AUTHORIZATION_FAILED
+    harness = ShareGroupHarness(t=1)
+    settle(harness.sharer("a").join())
+    harness.hidden.add("t")
+    assert harness.described().error_code == errors.TOPIC_AUTHORIZATION_FAILED
 
 
 async def test_other_members_cannot_join() -> None:
-    lab = ShareGroupHarness(t=1)
-    lab.sharer("a").join()
-    assert lab.consumer("b").ask_join() == errors.GROUP_ID_NOT_FOUND
-    assert result(lab.member().ask_join()).error_code == errors.INCONSISTENT_GROUP_PROTOCOL
-    assert lab.commit("g", 5) == errors.GROUP_ID_NOT_FOUND
-    assert lab.offsets("g") == {}
-    lab.consumer("c", group="h").join()
-    assert lab.sharer("a", group="h").ask_join() == errors.GROUP_ID_NOT_FOUND
+    harness = ShareGroupHarness(t=1)
+    harness.sharer("a").join()
+    assert harness.consumer("b").ask_join() == errors.GROUP_ID_NOT_FOUND
+    assert result(harness.member().ask_join()).error_code == errors.INCONSISTENT_GROUP_PROTOCOL
+    assert harness.commit("g", 5) == errors.GROUP_ID_NOT_FOUND
+    assert harness.offsets("g") == {}
+    harness.consumer("c", group="h").join()
+    assert harness.sharer("a", group="h").ask_join() == errors.GROUP_ID_NOT_FOUND
 
 
 @pytest.mark.parametrize("is_initializing", [False, True])
 async def test_added_partitions_are_read_from_their_start(is_initializing: bool) -> None:
     """A topic that is new to the group starts at -1, which means share.auto.offset.reset."""
-    lab = ShareGroupHarness(t=1, u=1)
-    lab.states.hold = is_initializing
-    member = lab.sharer("a").join()
+    harness = ShareGroupHarness(t=1, u=1)
+    harness.states.hold = is_initializing
+    member = harness.sharer("a").join()
     member.beat()
-    lab.grow("t", 1, 3)
+    harness.grow("t", 1, 3)
     member.beat(subscribed_topic_names=["t", "u"])
-    names = lab.image.topics.by_id
+    names = harness.image.topics.by_id
     starts = {
         names[topic.topic_id].name: [(row.partition, row.start_offset) for row in topic.partitions]
-        for topic in lab.states.requests[-1].topics
+        for topic in harness.states.requests[-1].topics
     }
     assert starts == {"t": [(1, 0), (2, 0)], "u": [(0, -1)]}
 
 
 async def test_the_message_for_an_old_epoch_names_the_previous_one() -> None:
-    lab = ShareGroupHarness(t=1)
-    member = lab.sharer("a").join()
+    harness = ShareGroupHarness(t=1)
+    member = harness.sharer("a").join()
     member.beat()
     assert member.send(1) == errors.FENCED_MEMBER_EPOCH
     assert "(3), and it does not match the previous member epoch (2)." in member.answer.error_message
@@ -216,12 +216,12 @@ async def test_the_message_for_an_old_epoch_names_the_previous_one() -> None:
 
 async def test_a_repeated_initialization_has_the_same_start_offsets() -> None:
     """Otherwise a group that starts with the latest records would get all old ones."""
-    lab = ShareGroupHarness(t=1)
-    lab.states.hold = True
-    member = lab.sharer("a").join()
-    lab.grow("t", 1, 2)
+    harness = ShareGroupHarness(t=1)
+    harness.states.hold = True
+    member = harness.sharer("a").join()
+    harness.grow("t", 1, 2)
     member.beat()
-    lab.advance(31000)
+    harness.advance(31000)
     member.beat()
-    starts = [[row.start_offset for row in request.topics[0].partitions] for request in lab.states.requests]
+    starts = [[row.start_offset for row in request.topics[0].partitions] for request in harness.states.requests]
     assert starts == [[-1], [0], [-1, 0]]

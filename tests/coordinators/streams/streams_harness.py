@@ -86,8 +86,8 @@ class StreamsHarness(ConsumerHarness):
 class StreamThread:
     """A member: keeps its epoch and tasks as a client does, and gives up tasks at once."""
 
-    def __init__(self, lab: StreamsHarness, member_id: str, of: Topology, group: str = "g", **fields: Any) -> None:
-        self.lab, self.id, self.topology, self.group = lab, member_id, of, group
+    def __init__(self, harness: StreamsHarness, member_id: str, of: Topology, group: str = "g", **fields: Any) -> None:
+        self.harness, self.id, self.topology, self.group = harness, member_id, of, group
         self.instance = fields.pop("instance_id", None)
         self.fields = {"rebalance_timeout_ms": 60000, "process_id": f"process {member_id}", **fields}
         self.epoch = 0
@@ -105,7 +105,9 @@ class StreamThread:
             endpoint_information_epoch=-1,
             **fields,
         )
-        found = result(self.lab.coordinator.streams.heartbeat(self.lab.context(88, 1), request, lambda each: each))
+        found = result(
+            self.harness.coordinator.streams.heartbeat(self.harness.context(88, 1), request, lambda each: each)
+        )
         self.answer, self.missing = found.response, list(found.missing)
         code: int = self.answer.error_code
         if not code:

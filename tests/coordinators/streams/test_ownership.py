@@ -29,8 +29,8 @@ steps = st.lists(
 class Processes:
     """Three processes with two threads each. A thread runs its tasks until it learns that it may not."""
 
-    def __init__(self, lab: StreamsHarness) -> None:
-        self.lab = lab
+    def __init__(self, harness: StreamsHarness) -> None:
+        self.harness = harness
         self.threads: dict[int, StreamThread] = {}
         self.lives = 0
 
@@ -43,7 +43,7 @@ class Processes:
     def join(self, number: int) -> None:
         if number not in self.threads:
             self.lives += 1
-            thread = self.lab.thread(f"m{self.lives}", APPLICATION, process_id=f"p{number // 2}")
+            thread = self.harness.thread(f"m{self.lives}", APPLICATION, process_id=f"p{number // 2}")
             self.threads[number] = thread
             thread.ask_join()
 
@@ -67,22 +67,22 @@ class Processes:
 
     def wait(self, _: int) -> None:
         """Half a session."""
-        self.lab.advance(22000)
+        self.harness.advance(22000)
         for number in list(self.threads):
             self.beat(number)
 
     def restart(self, _: int) -> None:
-        self.lab.restart()
+        self.harness.restart()
 
     def refuse(self, _: int) -> None:
         """The log refuses the records of one round of heartbeats."""
-        self.lab.partition.refuse = errors.NOT_ENOUGH_REPLICAS
+        self.harness.partition.refuse = errors.NOT_ENOUGH_REPLICAS
         for number in self.threads:
             self.lose(number)
-        self.lab.partition.refuse = 0
+        self.harness.partition.refuse = 0
 
     def standbys(self, count: int) -> None:
-        self.lab.values["streams.num.standby.replicas"] = count
+        self.harness.values["streams.num.standby.replicas"] = count
 
     def active(self) -> list[tuple[str, int]]:
         """The tasks that are processed, each as often as there are owners."""
@@ -100,8 +100,8 @@ class Processes:
 
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int]]) -> None:
-    lab = StreamsHarness(t=5, u=3, store=5)
-    processes = Processes(lab)
+    harness = StreamsHarness(t=5, u=3, store=5)
+    processes = Processes(harness)
     for name, number in steps:
         processes.step(name, number)
         active = processes.active()
@@ -115,4 +115,4 @@ async def test_one_owner(steps: list[tuple[str, int]]) -> None:
             processes.beat(number)
     every = [("0", index) for index in range(5)] + [("1", index) for index in range(3)]
     assert processes.active() == (every if processes.threads else [])
-    assert lab.group().group_state in ("Stable", "Empty", "")
+    assert harness.group().group_state in ("Stable", "Empty", "")

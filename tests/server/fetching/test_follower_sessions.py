@@ -13,7 +13,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.runtime.reply import Reply
 from klamm.server.handlers import fetch
-from tests.server.replication.replication_lab import TOPIC_ID, Lab
+from tests.server.replication.replication_harness import TOPIC_ID, ReplicationHarness
 
 _VERSION = 17
 
@@ -21,8 +21,8 @@ _VERSION = 17
 class FollowerConnection:
     """Plays broker 2 on one connection to its leader. The first fetch opens a session."""
 
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
+    def __init__(self, harness: ReplicationHarness) -> None:
+        self.harness = harness
         self.session_id = self.session_epoch = 0
         self.offset = 0
         self.high_watermark = -1
@@ -33,14 +33,14 @@ class FollowerConnection:
             partition=0, current_leader_epoch=0, fetch_offset=self.offset, partition_max_bytes=1 << 20
         )
         request = FetchRequest(
-            replica_state=FetchRequest.ReplicaState(replica_id=2, replica_epoch=self.lab[2].epoch),
+            replica_state=FetchRequest.ReplicaState(replica_id=2, replica_epoch=self.harness[2].epoch),
             max_wait_ms=wait_ms,
             min_bytes=1,
             session_id=self.session_id,
             session_epoch=self.session_epoch,
             topics=[FetchRequest.FetchTopic(topic_id=TOPIC_ID, partitions=[asked])] if self.is_moved else [],
         )
-        leader = self.lab[1]
+        leader = self.harness[1]
         answer: Any = fetch.handle(leader.broker, leader.context(apis.FETCH, _VERSION), request)
         leader.replicas.read_done()
         if isinstance(answer, Reply):
@@ -60,7 +60,7 @@ class FollowerConnection:
         size = sum(len(row.records or b"") for row in rows)
         self.is_moved = size > 0
         if size:
-            self.offset = self.lab[1].log().log_end_offset
+            self.offset = self.harness[1].log().log_end_offset
         return size
 
     async def settle(self) -> None:
@@ -71,62 +71,62 @@ class FollowerConnection:
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
     try:
-        await lab.start(2)
-        lab.create([1, 2])
-        await eventually(lambda: lab[1].replicas.get("t", 0).followers)
-        await lab[2].stop()  # from here on the test plays broker 2
-        yield lab
+        await harness.start(2)
+        harness.create([1, 2])
+        await eventually(lambda: harness[1].replicas.get("t", 0).followers)
+        await harness[2].stop()  # from here on the test plays broker 2
+        yield harness
     finally:
-        await lab.stop()
+        await harness.stop()
 
 
-async def test_what_an_older_connection_still_waits_for_ends_nothing(lab: Lab) -> None:
+async def test_what_an_older_connection_still_waits_for_ends_nothing(harness: ReplicationHarness) -> None:
     """After a quick restart, the broker's old fetch still waits at the leader until it times out.
 
     The old incarnation was removed from the ISR, so its session keeps reading the partition until then.
     """
-    lab.fence(2)
-    lab.change(isr=[1])
-    old, new = FollowerConnection(lab), FollowerConnection(lab)
+    harness.fence(2)
+    harness.change(isr=[1])
+    old, new = FollowerConnection(harness), FollowerConnection(harness)
     await old.settle()
     waiting = old.send(wait_ms=100)
-    lab.fence(2, -1)
+    harness.fence(2, -1)
     await new.settle()
-    await eventually(lambda: 2 in lab[1].replicas.get("t", 0).isr)
+    await eventually(lambda: 2 in harness[1].replicas.get("t", 0).isr)
     await new.settle()
     await waiting
     following = new.send()
-    lab[1].produce()
+    harness[1].produce()
     assert await new.take(following) > 0
 
 
-async def test_a_fetch_that_comes_late_ends_nothing(lab: Lab) -> None:
+async def test_a_fetch_that_comes_late_ends_nothing(harness: ReplicationHarness) -> None:
     """A request from a lost connection may arrive after those of its successor.
 
     The live session must still get new records, at the latest with its next fetch.
     """
-    old, new = FollowerConnection(lab), FollowerConnection(lab)
+    old, new = FollowerConnection(harness), FollowerConnection(harness)
     await old.settle()
     await new.settle()
-    late = FollowerConnection(lab)
+    late = FollowerConnection(harness)
     for connection in (old, late):
         await connection.take(connection.send(wait_ms=0))
         await new.take(new.send(wait_ms=0))
         following = new.send()
-        lab[1].produce()
+        harness[1].produce()
         assert await new.take(following) > 0
         await new.settle()
 
 
-async def test_two_sessions_that_both_fetch_are_both_told(lab: Lab) -> None:
-    one, other = FollowerConnection(lab), FollowerConnection(lab)
+async def test_two_sessions_that_both_fetch_are_both_told(harness: ReplicationHarness) -> None:
+    one, other = FollowerConnection(harness), FollowerConnection(harness)
     await one.settle()
     await other.settle()
     for _ in range(3):
-        lab[1].produce()
+        harness[1].produce()
         assert await one.take(one.send()) > 0
         assert await other.take(other.send()) > 0
         await one.settle()

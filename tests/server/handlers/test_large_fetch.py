@@ -15,21 +15,21 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler
 from klamm.server.fetching import fetch_sessions, large_fetch
 from klamm.server.handlers import fetch
-from tests.server.replication.replication_lab import TOPIC_ID, Lab, batch
+from tests.server.replication.replication_harness import TOPIC_ID, ReplicationHarness, batch
 
 Topic = FetchRequest.FetchTopic
 Want = Topic.FetchPartition
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    await lab.start(1)
-    lab.create([1], partitions=8)
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    await harness.start(1)
+    harness.create([1], partitions=8)
     for index in range(0, 8, 2):
-        await lab[1].produced(batch(size=1000), index=index)
-    yield lab
-    await lab.stop()
+        await harness[1].produced(batch(size=1000), index=index)
+    yield harness
+    await harness.stop()
 
 
 def topic(indexes: range, topic_id: bytes = TOPIC_ID, **more: Any) -> Topic:
@@ -38,11 +38,11 @@ def topic(indexes: range, topic_id: bytes = TOPIC_ID, **more: Any) -> Topic:
     )
 
 
-async def ask(lab: Lab, **more: Any) -> FetchResponse:
+async def ask(harness: ReplicationHarness, **more: Any) -> FetchResponse:
     request = FetchRequest(**{"max_wait_ms": 0, "min_bytes": 1, **more})
-    answer: Any = fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
+    answer: Any = fetch.handle(harness[1].broker, harness[1].context(apis.FETCH, 18), request)
     if not isinstance(answer, FetchResponse | Reply):
-        answer = Scheduler(lab.clock).begin(answer)
+        answer = Scheduler(harness.clock).begin(answer)
     return await answer.future() if isinstance(answer, Reply) else answer
 
 
@@ -58,10 +58,12 @@ REQUESTS: list[dict[str, Any]] = [
 
 
 @pytest.mark.parametrize("more", REQUESTS)
-async def test_the_response_is_the_same(lab: Lab, monkeypatch: pytest.MonkeyPatch, more: dict[str, Any]) -> None:
-    whole = await ask(lab, session_epoch=-1, **more)
+async def test_the_response_is_the_same(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch, more: dict[str, Any]
+) -> None:
+    whole = await ask(harness, session_epoch=-1, **more)
     in_parts(monkeypatch)
-    assert (await ask(lab, session_epoch=-1, **more)).encode(18) == whole.encode(18)
+    assert (await ask(harness, session_epoch=-1, **more)).encode(18) == whole.encode(18)
 
 
 def in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,13 +72,13 @@ def in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fetch_sessions, "_PART", 3)
 
 
-async def test_sessions_are_kept(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sessions_are_kept(harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     in_parts(monkeypatch)
-    first = await ask(lab, session_epoch=0, topics=[topic(range(8))])
+    first = await ask(harness, session_epoch=0, topics=[topic(range(8))])
     assert first.session_id and [p.partition_index for t in first.responses for p in t.partitions] == list(range(8))
     forgotten = [FetchRequest.ForgottenTopic(topic_id=TOPIC_ID, partitions=list(range(4)))]
     second = await ask(
-        lab,
+        harness,
         session_id=first.session_id,
         session_epoch=1,
         topics=[topic(range(4, 8), fetch_offset=0)],
@@ -85,14 +87,16 @@ async def test_sessions_are_kept(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> N
     assert [p.partition_index for t in second.responses for p in t.partitions] == [4, 6]
 
 
-async def test_it_gives_the_loop_back(lab: Lab) -> None:
+async def test_it_gives_the_loop_back(harness: ReplicationHarness) -> None:
     topics = [topic(range(8 + 5000))]
     request = FetchRequest(topics=topics, max_wait_ms=0, session_epoch=-1)
-    work: Any = fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
+    work: Any = fetch.handle(harness[1].broker, harness[1].context(apis.FETCH, 18), request)
     assert sum(1 for _ in work) > 200
 
 
-async def test_an_append_between_the_steps_ends_the_wait(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_append_between_the_steps_ends_the_wait(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     in_parts(monkeypatch)
     for steps_before in range(1, 6):
         known = {1: steps_before - 1}
@@ -101,7 +105,7 @@ async def test_an_append_between_the_steps_ends_the_wait(lab: Lab, monkeypatch: 
         ]
         asked = Topic(topic_id=TOPIC_ID, partitions=partitions)
         request = FetchRequest(topics=[asked], max_wait_ms=1 << 30, min_bytes=1, session_epoch=-1)
-        work: Any = fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
+        work: Any = fetch.handle(harness[1].broker, harness[1].context(apis.FETCH, 18), request)
         for steps in count(1):
             try:
                 waits_for = next(work)
@@ -109,7 +113,7 @@ async def test_an_append_between_the_steps_ends_the_wait(lab: Lab, monkeypatch: 
                 rows = done.value.responses[0].partitions
                 break
             if steps == steps_before:
-                await lab[1].produced(batch(), index=1)
+                await harness[1].produced(batch(), index=1)
             if waits_for is not None:
                 await eventually(lambda waited=waits_for: waited.is_resolved, timeout_s=1)
         assert [row.partition_index for row in rows if row.records] == [1]

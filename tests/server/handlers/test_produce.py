@@ -47,8 +47,8 @@ BATCHES = [
 class Replicas:
     """One partition, 0, which is found under every name of NAMES and one id."""
 
-    def __init__(self, lab: Lab) -> None:
-        self.partition = Partition("t", TOPIC_ID, 0, lab.open(), 1, 4, [1], lambda _: None)
+    def __init__(self, harness: Lab) -> None:
+        self.partition = Partition("t", TOPIC_ID, 0, harness.open(), 1, 4, [1], lambda _: None)
         self.partition.log.configure(LogConfig({"max.message.bytes": 400_000}))
 
     def read_done(self) -> None:
@@ -69,12 +69,12 @@ class Served:
     """One broker, with its responses and the contents of its log."""
 
     def __init__(self, by_hand: bool) -> None:
-        lab = Lab()
+        harness = Lab()
         ports = {
-            "replicas": Replicas(lab),
-            "clock": lab.clock,
-            "kafka_clock": lab.clock,
-            "runtime": Runtime(lab.clock, new_io=lambda *_: InlineIo()),
+            "replicas": Replicas(harness),
+            "clock": harness.clock,
+            "kafka_clock": harness.clock,
+            "runtime": Runtime(harness.clock, new_io=lambda *_: InlineIo()),
         }
         self.broker: Any = type("Broker", (), ports)()
         self._by_hand = by_hand

@@ -17,20 +17,20 @@ from klamm.kproto.records import Record, build_batch
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler
 from klamm.server.handlers import fetch, produce, write_txn_markers
-from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, ReplicationHarness
 
 UNVERIFIED = {"transaction_partition_verification_enable": "false"}
 READ_COMMITTED = 1
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
-async def write(lab: Lab, producer: int, sequence: int = 0, epoch: int = 0) -> int:
+async def write(harness: ReplicationHarness, producer: int, sequence: int = 0, epoch: int = 0) -> int:
     """Write a record in a transaction of `producer`, and return its offset."""
     data = build_batch(
         [Record(0, 1_700_000_000_000, b"k", b"%d" % producer)],
@@ -43,24 +43,26 @@ async def write(lab: Lab, producer: int, sequence: int = 0, epoch: int = 0) -> i
     rows = [row.PartitionProduceData(index=0, records=memoryview(bytearray(data)))]
     request = ProduceRequest(transactional_id="x", acks=-1, timeout_ms=5000)
     request.topic_data = [row(name=TOPIC, partition_data=rows)]
-    answer: Any = produce.handle(lab[1].broker, lab[1].context(apis.PRODUCE, 11), request)
-    lab[1].replicas.read_done()
+    answer: Any = produce.handle(harness[1].broker, harness[1].context(apis.PRODUCE, 11), request)
+    harness[1].replicas.read_done()
     result = (await answer.future() if isinstance(answer, Reply) else answer).responses[0].partition_responses[0]
     assert result.error_code == errors.NONE
     return int(result.base_offset)
 
 
-def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: str = TOPIC, **more: Any) -> Any:
+def end(
+    harness: ReplicationHarness, *producers: int, broker: int = 1, commit: bool = True, topic: str = TOPIC, **more: Any
+) -> Any:
     """Send markers, and return a future for the error codes."""
     row = WriteTxnMarkersRequest.WritableTxnMarker
     fields = {"producer_epoch": 0, "coordinator_epoch": 0, **more}
     places = [row.WritableTxnMarkerTopic(name=topic, partition_indexes=[0])]
     markers = [row(producer_id=p, transaction_result=commit, topics=places, **fields) for p in producers]
-    server = lab[broker]
+    server = harness[broker]
     work = write_txn_markers.handle(
         server.broker, server.context(apis.WRITE_TXN_MARKERS, 2), WriteTxnMarkersRequest(markers=markers)
     )
-    reply: Any = Scheduler(lab.clock).begin(work)
+    reply: Any = Scheduler(harness.clock).begin(work)
 
     def codes(response: WriteTxnMarkersResponse) -> list[int]:
         return [marker.topics[0].partitions[0].error_code for marker in response.markers]
@@ -72,13 +74,13 @@ def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: 
     return done
 
 
-def read(lab: Lab, *, wait_ms: int = 0, min_bytes: int = 0) -> Any:
+def read(harness: ReplicationHarness, *, wait_ms: int = 0, min_bytes: int = 0) -> Any:
     """Send a read_committed fetch from offset 0."""
     row = FetchRequest.FetchTopic
     wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)]
     request = FetchRequest(max_wait_ms=wait_ms, min_bytes=min_bytes, isolation_level=READ_COMMITTED)
     request.topics = [row(topic=TOPIC, topic_id=TOPIC_ID, partitions=wants)]
-    return fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
+    return fetch.handle(harness[1].broker, harness[1].context(apis.FETCH, 18), request)
 
 
 def committed(answer: FetchResponse) -> list[bytes | None]:
@@ -94,70 +96,70 @@ def committed(answer: FetchResponse) -> list[bytes | None]:
     return values
 
 
-async def test_a_marker_shows_or_hides_the_records_of_a_transaction(lab: Lab) -> None:
-    await lab.start(1, **UNVERIFIED)
-    lab.create([1])
+async def test_a_marker_shows_or_hides_the_records_of_a_transaction(harness: ReplicationHarness) -> None:
+    await harness.start(1, **UNVERIFIED)
+    harness.create([1])
     for producer in (5, 6, 7):
-        await write(lab, producer)
-    assert committed(read(lab)) == []
-    assert await end(lab, 5) == [errors.NONE]
-    assert committed(read(lab)) == [b"5"]
-    assert await end(lab, 6, commit=False) == [errors.NONE]
-    assert committed(read(lab)) == [b"5"]
-    assert await end(lab, 7) == [errors.NONE]
-    assert committed(read(lab)) == [b"5", b"7"]
+        await write(harness, producer)
+    assert committed(read(harness)) == []
+    assert await end(harness, 5) == [errors.NONE]
+    assert committed(read(harness)) == [b"5"]
+    assert await end(harness, 6, commit=False) == [errors.NONE]
+    assert committed(read(harness)) == [b"5"]
+    assert await end(harness, 7) == [errors.NONE]
+    assert committed(read(harness)) == [b"5", b"7"]
 
 
 @pytest.mark.parametrize("min_bytes", [1, 60])
-async def test_a_waiting_consumer_gets_the_records_with_the_marker(lab: Lab, min_bytes: int) -> None:
-    await lab.start(1, **UNVERIFIED)
-    lab.create([1])
-    waiting = read(lab, wait_ms=60000, min_bytes=min_bytes).future()
-    await write(lab, 5)
+async def test_a_waiting_consumer_gets_the_records_with_the_marker(harness: ReplicationHarness, min_bytes: int) -> None:
+    await harness.start(1, **UNVERIFIED)
+    harness.create([1])
+    waiting = read(harness, wait_ms=60000, min_bytes=min_bytes).future()
+    await write(harness, 5)
     await asyncio.sleep(0)
     assert not waiting.done()
-    await end(lab, 5)
+    await end(harness, 5)
     assert committed(await asyncio.wait_for(waiting, 10)) == [b"5"]
 
 
-async def test_the_response_waits_for_followers(lab: Lab) -> None:
-    await lab.start(2, **UNVERIFIED)
-    lab.create([1, 2])
-    await write(lab, 5)
-    await lab[2].stop()
-    ended = end(lab, 5)
+async def test_the_response_waits_for_followers(harness: ReplicationHarness) -> None:
+    await harness.start(2, **UNVERIFIED)
+    harness.create([1, 2])
+    await write(harness, 5)
+    await harness[2].stop()
+    ended = end(harness, 5)
     await asyncio.sleep(0.02)
-    assert not ended.done() and committed(read(lab)) == []
-    await lab.start_broker(lab[2])
+    assert not ended.done() and committed(read(harness)) == []
+    await harness.start_broker(harness[2])
     assert await asyncio.wait_for(ended, 10) == [errors.NONE]
-    await eventually(lambda: committed(read(lab)) == [b"5"], lambda: "the transaction is not visible")
+    await eventually(lambda: committed(read(harness)) == [b"5"], lambda: "the transaction is not visible")
 
 
 @pytest.mark.settings("request.timeout.ms")
-async def test_markers_that_are_not_replicated_in_time(lab: Lab) -> None:
-    await lab.start(2, request_timeout_ms="50", replica_lag_time_max_ms="60000")
-    lab.create([1, 2])
-    await lab[2].stop()
-    assert await asyncio.wait_for(end(lab, 5, 6), 10) == [errors.REQUEST_TIMED_OUT] * 2
+async def test_markers_that_are_not_replicated_in_time(harness: ReplicationHarness) -> None:
+    await harness.start(2, request_timeout_ms="50", replica_lag_time_max_ms="60000")
+    harness.create([1, 2])
+    await harness[2].stop()
+    assert await asyncio.wait_for(end(harness, 5, 6), 10) == [errors.REQUEST_TIMED_OUT] * 2
 
 
-async def test_too_few_replicas_or_another_leader(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2], min_insync_replicas="2")
-    assert await end(lab, 5, broker=2) == [errors.NOT_LEADER_OR_FOLLOWER]
-    assert await end(lab, 5, topic="nope") == [errors.UNKNOWN_TOPIC_OR_PARTITION]
-    lab.change(isr=[1])
-    assert await end(lab, 5) == [errors.NOT_ENOUGH_REPLICAS]
+async def test_too_few_replicas_or_another_leader(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2], min_insync_replicas="2")
+    assert await end(harness, 5, broker=2) == [errors.NOT_LEADER_OR_FOLLOWER]
+    assert await end(harness, 5, topic="nope") == [errors.UNKNOWN_TOPIC_OR_PARTITION]
+    harness.change(isr=[1])
+    assert await end(harness, 5) == [errors.NOT_ENOUGH_REPLICAS]
 
 
-async def test_a_late_marker_does_not_end_the_next_transaction(lab: Lab) -> None:
+async def test_a_late_marker_does_not_end_the_next_transaction(harness: ReplicationHarness) -> None:
     """KIP-890: since version 2 each transaction has an epoch of its own."""
-    await lab.start(1, **UNVERIFIED)
-    lab.create([1])
-    await write(lab, 5)
-    assert await end(lab, 5, producer_epoch=1, transaction_version=2) == [errors.NONE]
-    assert await end(lab, 5, producer_epoch=1, transaction_version=2) == [errors.NONE], "a retry, nothing is open"
-    await write(lab, 5, epoch=1)
+    await harness.start(1, **UNVERIFIED)
+    harness.create([1])
+    await write(harness, 5)
+    assert await end(harness, 5, producer_epoch=1, transaction_version=2) == [errors.NONE]
+    assert await end(harness, 5, producer_epoch=1, transaction_version=2) == [errors.NONE], "a retry, nothing is open"
+    await write(harness, 5, epoch=1)
     late = {"producer_epoch": 1, "commit": False}
-    assert await end(lab, 5, **late, transaction_version=2) == [errors.INVALID_PRODUCER_EPOCH]
-    assert await end(lab, 5, **late, transaction_version=1) == [errors.NONE], "an older coordinator keeps the epoch"
+    assert await end(harness, 5, **late, transaction_version=2) == [errors.INVALID_PRODUCER_EPOCH]
+    assert await end(harness, 5, **late, transaction_version=1) == [errors.NONE], "an older coordinator keeps the epoch"

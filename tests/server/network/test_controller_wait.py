@@ -30,7 +30,7 @@ from tests.clock import FakeClock
 from tests.server.handlers.group_broker import broker_record, topic_id, topic_records
 
 
-class Lab:
+class ControllerWaitHarness:
     """The parts of a broker that use the controller. `respond` handles the oldest request."""
 
     def __init__(self) -> None:
@@ -96,8 +96,8 @@ class Lab:
 
 
 @pytest.fixture
-def lab() -> Lab:
-    return Lab()
+def harness() -> ControllerWaitHarness:
+    return ControllerWaitHarness()
 
 
 def codes(came: list[Any]) -> dict[str, int]:
@@ -113,81 +113,81 @@ def read(encoded: bytes) -> metadata.Topic:
     return MetadataResponse.decode(MetadataResponse(brokers=[], topics=[encoded]).encode(9), 9).topics[0]
 
 
-def test_metadata_does_not_wait_for_an_unavailable_controller(lab: Lab) -> None:
-    lab.apply(*topic_records("there", 1))
-    came = lab.look("there", "missing")
-    lab.clock.advance(WAIT_MS)
+def test_metadata_does_not_wait_for_an_unavailable_controller(harness: ControllerWaitHarness) -> None:
+    harness.apply(*topic_records("there", 1))
+    came = harness.look("there", "missing")
+    harness.clock.advance(WAIT_MS)
     assert codes(came) == {"there": errors.NONE, "missing": errors.UNKNOWN_TOPIC_OR_PARTITION}
     assert [b.node_id for b in came[0].brokers] == [1]
-    assert codes(lab.look("missing")) == {"missing": errors.UNKNOWN_TOPIC_OR_PARTITION}, "it waits a second time"
-    assert codes(lab.look("other")) == {"other": errors.UNKNOWN_TOPIC_OR_PARTITION}, "it waits a second time"
-    assert [[t.name for t in request.topics] for request, _ in lab.sent] == [["missing"], ["other"]]
-    lab.respond()
-    lab.respond()
-    assert codes(lab.look("missing", "other")) == {"missing": errors.NONE, "other": errors.NONE}
-    assert not lab.look("next"), "the controller is back"
+    assert codes(harness.look("missing")) == {"missing": errors.UNKNOWN_TOPIC_OR_PARTITION}, "it waits a second time"
+    assert codes(harness.look("other")) == {"other": errors.UNKNOWN_TOPIC_OR_PARTITION}, "it waits a second time"
+    assert [[t.name for t in request.topics] for request, _ in harness.sent] == [["missing"], ["other"]]
+    harness.respond()
+    harness.respond()
+    assert codes(harness.look("missing", "other")) == {"missing": errors.NONE, "other": errors.NONE}
+    assert not harness.look("next"), "the controller is back"
 
 
-def test_without_an_active_controller_there_is_no_wait(lab: Lab) -> None:
-    lab.controller_id = -1
-    assert codes(lab.look("missing")) == {"missing": errors.UNKNOWN_TOPIC_OR_PARTITION}
-    assert lab.find(4)[0].coordinators[0].error_code == errors.COORDINATOR_NOT_AVAILABLE
-    assert lab.init()[0].error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
+def test_without_an_active_controller_there_is_no_wait(harness: ControllerWaitHarness) -> None:
+    harness.controller_id = -1
+    assert codes(harness.look("missing")) == {"missing": errors.UNKNOWN_TOPIC_OR_PARTITION}
+    assert harness.find(4)[0].coordinators[0].error_code == errors.COORDINATOR_NOT_AVAILABLE
+    assert harness.init()[0].error_code == errors.COORDINATOR_LOAD_IN_PROGRESS
 
 
-def test_a_topic_created_within_a_moment_is_in_the_first_response(lab: Lab) -> None:
-    first, second = lab.look("new"), lab.look("new")
-    assert not first and not second and len(lab.sent) == 1
-    lab.respond()
+def test_a_topic_created_within_a_moment_is_in_the_first_response(harness: ControllerWaitHarness) -> None:
+    first, second = harness.look("new"), harness.look("new")
+    assert not first and not second and len(harness.sent) == 1
+    harness.respond()
     assert codes(first) == codes(second) == {"new": errors.NONE}
-    assert lab.clock.pending == 0
+    assert harness.clock.pending == 0
 
 
-def test_a_refused_creation_ends_the_wait(lab: Lab, caplog: pytest.LogCaptureFixture) -> None:
-    came = lab.look("new")
-    lab.respond(errors.INVALID_REPLICATION_FACTOR)
+def test_a_refused_creation_ends_the_wait(harness: ControllerWaitHarness, caplog: pytest.LogCaptureFixture) -> None:
+    came = harness.look("new")
+    harness.respond(errors.INVALID_REPLICATION_FACTOR)
     assert codes(came) == {"new": errors.UNKNOWN_TOPIC_OR_PARTITION}
     assert "cannot create topic new: INVALID_REPLICATION_FACTOR" in caplog.text
 
 
-def test_the_first_response_after_a_deletion_has_no_topic(lab: Lab) -> None:
-    lab.apply(*topic_records("t", 1))
-    lab.apply(m.RemoveTopicRecord(topic_id=topic_id("t")))
-    assert codes(lab.look("t")) == {"t": errors.UNKNOWN_TOPIC_OR_PARTITION}
-    lab.respond()  # as in Kafka, the request has created it again
-    assert codes(lab.look("t")) == {"t": errors.NONE}
+def test_the_first_response_after_a_deletion_has_no_topic(harness: ControllerWaitHarness) -> None:
+    harness.apply(*topic_records("t", 1))
+    harness.apply(m.RemoveTopicRecord(topic_id=topic_id("t")))
+    assert codes(harness.look("t")) == {"t": errors.UNKNOWN_TOPIC_OR_PARTITION}
+    harness.respond()  # as in Kafka, the request has created it again
+    assert codes(harness.look("t")) == {"t": errors.NONE}
 
 
 @pytest.mark.parametrize("version", range(7))
-def test_a_coordinator_without_its_topic(lab: Lab, version: int) -> None:
-    came = lab.find(version)
-    lab.clock.advance(WAIT_MS)
+def test_a_coordinator_without_its_topic(harness: ControllerWaitHarness, version: int) -> None:
+    came = harness.find(version)
+    harness.clock.advance(WAIT_MS)
     (response,) = came
     found = response.coordinators[0] if version >= 4 else response
     assert (found.error_code, found.node_id) == (errors.COORDINATOR_NOT_AVAILABLE, -1)
-    lab.respond()
-    (response,) = lab.find(version)
+    harness.respond()
+    (response,) = harness.find(version)
     assert (response.coordinators[0] if version >= 4 else response).node_id == 1
 
 
-def test_producer_ids_without_a_block(lab: Lab) -> None:
-    came = lab.init()
-    lab.clock.advance(WAIT_MS)
+def test_producer_ids_without_a_block(harness: ControllerWaitHarness) -> None:
+    came = harness.init()
+    harness.clock.advance(WAIT_MS)
     assert [r.error_code for r in came] == [errors.COORDINATOR_LOAD_IN_PROGRESS]
-    lab.sent.pop()[1].resolve(KafkaError(errors.NETWORK_EXCEPTION))
-    assert [r.error_code for r in lab.init()] == [errors.COORDINATOR_LOAD_IN_PROGRESS]
-    lab.respond()
-    assert [r.error_code for r in lab.init()] == [errors.NONE]
+    harness.sent.pop()[1].resolve(KafkaError(errors.NETWORK_EXCEPTION))
+    assert [r.error_code for r in harness.init()] == [errors.COORDINATOR_LOAD_IN_PROGRESS]
+    harness.respond()
+    assert [r.error_code for r in harness.init()] == [errors.NONE]
 
 
-def test_the_next_block_is_allocated_early(lab: Lab) -> None:
-    first = lab.init()
-    lab.respond()
+def test_the_next_block_is_allocated_early(harness: ControllerWaitHarness) -> None:
+    first = harness.init()
+    harness.respond()
     ids = [first[0].producer_id]
     for _ in range(2500):
-        (response,) = lab.init()
+        (response,) = harness.init()
         ids.append(response.producer_id)
-        if lab.sent:
-            lab.respond()
+        if harness.sent:
+            harness.respond()
     assert len(set(ids)) == 2501
     assert -1 not in ids

@@ -8,7 +8,7 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
-from tests.server.replication.replication_lab import TOPIC, Lab, batch
+from tests.server.replication.replication_harness import TOPIC, ReplicationHarness, batch
 
 MUCH_LATER = {
     "replica_fetch_wait_max_ms": "300000",
@@ -18,16 +18,16 @@ MUCH_LATER = {
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
-async def started(lab: Lab) -> LocalCoordinatorPartition:
-    await lab.start(2, **MUCH_LATER)
-    lab.create([1, 2])
-    return LocalCoordinatorPartition(lab[1].replicas.get(TOPIC, 0), lab.clock)
+async def started(harness: ReplicationHarness) -> LocalCoordinatorPartition:
+    await harness.start(2, **MUCH_LATER)
+    harness.create([1, 2])
+    return LocalCoordinatorPartition(harness[1].replicas.get(TOPIC, 0), harness.clock)
 
 
 async def committed(partition: LocalCoordinatorPartition, offset: int) -> None:
@@ -36,17 +36,17 @@ async def committed(partition: LocalCoordinatorPartition, offset: int) -> None:
     )
 
 
-async def test_an_append_without_a_request(lab: Lab) -> None:
+async def test_an_append_without_a_request(harness: ReplicationHarness) -> None:
     """Such an append comes from a timer, or follows another broker's response."""
-    partition = await started(lab)
+    partition = await started(harness)
     for offset in range(1, 4):
         partition.append(batch())
         await committed(partition, offset)
 
 
-async def test_an_append_that_follows_a_commit(lab: Lab) -> None:
+async def test_an_append_that_follows_a_commit(harness: ReplicationHarness) -> None:
     """The fetch that commits the first records arrives before the others are appended, and must not wait for more."""
-    partition = await started(lab)
+    partition = await started(harness)
 
     def append_again(high_watermark: int) -> None:
         if high_watermark < 5:

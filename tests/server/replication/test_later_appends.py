@@ -32,11 +32,11 @@ class Served:
     """One partition of a broker. The test runs the jobs of its thread."""
 
     def __init__(self, config: dict[str, Any] | None = None) -> None:
-        self.lab = Lab()
+        self.harness = Lab()
         self.thread = DeferredIo()
-        self.partition = Partition("t", TOPIC_ID, 0, self.lab.open(config), 1, 4, [1], lambda _: None)
+        self.partition = Partition("t", TOPIC_ID, 0, self.harness.open(config), 1, 4, [1], lambda _: None)
         self.wakes = 0
-        self.clock = self.kafka_clock = self.lab.clock
+        self.clock = self.kafka_clock = self.harness.clock
         self.replicas, self.runtime = self, Runtime(self.clock, new_io=lambda *_: self.thread)
 
     def get(self, _topic: str, _index: int) -> Partition:
@@ -47,7 +47,7 @@ class Served:
 
     def large(self, size: int = 3_000_000, **fields: Any) -> bytes:
         """Return a batch of a few kilobytes that decompresses to `size` bytes."""
-        return bytes(self.lab.batch(1, size=size, compression=1, **fields))
+        return bytes(self.harness.batch(1, size=size, compression=1, **fields))
 
     def send(self, batch: bytes | memoryview, acks: int = 1) -> Any:
         """Send a Produce request. Return a list that is empty while it waits, and then holds its response or error."""
@@ -82,23 +82,23 @@ def result(found: list[Any]) -> Any:
 
 def test_batches_are_appended_in_order() -> None:
     served = Served()
-    first = served.send(served.lab.batch(1))
-    large = [served.send(served.large()), served.send(served.lab.batch(2)), served.send(served.large())]
+    first = served.send(served.harness.batch(1))
+    large = [served.send(served.large()), served.send(served.harness.batch(2)), served.send(served.large())]
     assert result(first).base_offset == 0 and large == [[], [], []]
     served.thread.run_one()
     assert result(large[0]).base_offset == 1 and large[1] == [] and served.wakes == 1
-    behind = served.send(served.lab.batch(1))
+    behind = served.send(served.harness.batch(1))
     served.thread.run_all()
     assert [result(one).base_offset for one in [*large, behind]] == [1, 2, 4, 5]
     assert [batch.count for batch in served.stored] == [1, 1, 2, 1, 1]
-    assert result(served.send(served.lab.batch(1))).base_offset == 6  # appended immediately again
+    assert result(served.send(served.harness.batch(1))).base_offset == 6  # appended immediately again
 
 
 def test_sequences_are_checked_after_a_large_batch() -> None:
     served = Served()
     own = {"producer_id": 7, "producer_epoch": 0}
-    sent = [served.large(base_sequence=0, **own), bytes(served.lab.batch(2, base_sequence=1, **own))]
-    found = [served.send(batch) for batch in [*sent, sent[0], served.lab.batch(1, base_sequence=9, **own)]]
+    sent = [served.large(base_sequence=0, **own), bytes(served.harness.batch(2, base_sequence=1, **own))]
+    found = [served.send(batch) for batch in [*sent, sent[0], served.harness.batch(1, base_sequence=9, **own)]]
     served.thread.run_all()
     assert [result(one).error_code for one in found] == [0, 0, 0, errors.OUT_OF_ORDER_SEQUENCE_NUMBER]
     assert [result(one).base_offset for one in found[:3]] == [0, 1, 0]
@@ -120,10 +120,10 @@ def test_refused_after_the_check(acks: int) -> None:
 
 def test_leadership_ends_during_the_check() -> None:
     served = Served()
-    found = [served.send(served.large()), served.send(served.lab.batch(1))]
+    found = [served.send(served.large()), served.send(served.harness.batch(1))]
     served.partition.resign()
     successor = Partition("t", TOPIC_ID, 0, served.partition.log, 1, 5, [1], lambda _: None)
-    successor.append(served.lab.batch(1), served.clock.time_ms())
+    successor.append(served.harness.batch(1), served.clock.time_ms())
     served.thread.run_all()
     assert [result(one).error_code for one in found] == [errors.NOT_LEADER_OR_FOLLOWER] * 2
     assert [batch.partition_leader_epoch for batch in served.stored] == [5]
@@ -143,7 +143,7 @@ def test_epoch_and_replicas_are_checked_at_the_append() -> None:
 
 def test_nothing_is_appended_after_close() -> None:
     served = Served()
-    found = [served.send(served.large()), served.send(served.lab.batch(1))]
+    found = [served.send(served.large()), served.send(served.harness.batch(1))]
     served.runtime.close()
     served.thread.run_all()
     assert found == [[], []] and served.stored == []
@@ -152,18 +152,18 @@ def test_nothing_is_appended_after_close() -> None:
 @pytest.mark.parametrize(
     ("config", "make", "is_later"),
     [
-        ({}, lambda lab: lab.batch(500, size=100, compression=3), False),
-        ({}, lambda lab: lab.batch(1, size=2_000_000, compression=4), True),
-        ({"max.message.bytes": 9_000_000}, lambda lab: lab.batch(1, size=8_000_000), True),
-        ({"compression.type": "gzip"}, lambda lab: lab.batch(1, size=100), False),
-        ({"compression.type": "gzip"}, lambda lab: lab.batch(1, size=50_000), True),
-        ({"compression.type": "gzip"}, lambda lab: lab.batch(1, size=50_000, compression=2), True),
-        ({"cleanup.policy": "compact"}, lambda lab: lab.batch(1, size=2_000_000, compression=2), True),
+        ({}, lambda harness: harness.batch(500, size=100, compression=3), False),
+        ({}, lambda harness: harness.batch(1, size=2_000_000, compression=4), True),
+        ({"max.message.bytes": 9_000_000}, lambda harness: harness.batch(1, size=8_000_000), True),
+        ({"compression.type": "gzip"}, lambda harness: harness.batch(1, size=100), False),
+        ({"compression.type": "gzip"}, lambda harness: harness.batch(1, size=50_000), True),
+        ({"compression.type": "gzip"}, lambda harness: harness.batch(1, size=50_000, compression=2), True),
+        ({"cleanup.policy": "compact"}, lambda harness: harness.batch(1, size=2_000_000, compression=2), True),
     ],
 )
 def test_which_batches_are_checked_on_the_thread(config: dict[str, Any], make: Any, is_later: bool) -> None:
     served = Served(config)
-    found = served.send(make(served.lab))
+    found = served.send(make(served.harness))
     assert (found == []) == is_later
     served.thread.run_all()
     assert result(found).error_code == 0 and len(served.stored) == 1
@@ -176,26 +176,26 @@ def test_a_check_that_fails_unexpectedly_ends_its_request(monkeypatch: pytest.Mo
     served.thread.run_one()
     assert [type(error) for error in found] == [struct.error]
     monkeypatch.undo()
-    assert result(served.send(served.lab.batch(1))).base_offset == 0
+    assert result(served.send(served.harness.batch(1))).base_offset == 0
 
 
 def test_the_timeout_starts_with_the_append() -> None:
     served = Served()
     served.partition.replication = type("Replication", (), {"has_enough_for_acks": True})()  # type: ignore[assignment]
     found = served.send(served.large(), -1)
-    served.lab.clock.advance(5000)
+    served.harness.clock.advance(5000)
     assert found == []
     served.thread.run_one()
-    served.lab.clock.advance(999)
+    served.harness.clock.advance(999)
     assert found == []
-    served.lab.clock.advance(1)
+    served.harness.clock.advance(1)
     assert result(found).error_code == errors.REQUEST_TIMED_OUT and result(found).base_offset == 0
 
 
 def test_the_timeout_starts_when_the_last_append_is_refused() -> None:
     served = Served({"cleanup.policy": "compact"})
     served.partition.replication = type("Replication", (), {"has_enough_for_acks": True})()  # type: ignore[assignment]
-    sent = [bytes(served.lab.batch(1)), served.large(key=None)]
+    sent = [bytes(served.harness.batch(1)), served.large(key=None)]
     asked = [
         ProduceRequest.TopicProduceData.PartitionProduceData(index=n, records=memoryview(bytearray(batch)))
         for n, batch in enumerate(sent)
@@ -208,7 +208,7 @@ def test_the_timeout_starts_when_the_last_append_is_refused() -> None:
     reply.then(found.append)
     served.thread.run_one()
     assert found == []
-    served.lab.clock.advance(1000)
+    served.harness.clock.advance(1000)
     (response,) = found
     codes = [one.error_code for one in response.responses[0].partition_responses]
     assert codes == [errors.REQUEST_TIMED_OUT, errors.INVALID_RECORD]
@@ -232,7 +232,7 @@ async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_wat
     served.runtime = Runtime(served.clock)
     now = served.clock.time_ms()
     million = memoryview(bytearray(build_batch([Record(n, now, None, b"") for n in range(1_000_000)], compression=4)))
-    batches = [served.lab.batch(1), served.large(60_000_000), million, served.lab.batch(1, compression=4)]
+    batches = [served.harness.batch(1), served.large(60_000_000), million, served.harness.batch(1, compression=4)]
     assert max(len(batch) for batch in batches) < 1_000_000
     for warm in batches[::3]:
         served.send(warm)
@@ -247,7 +247,7 @@ async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_wat
 def test_many_partitions_are_served_in_steps() -> None:
     served = Served()
     asked = [ProduceRequest.TopicProduceData.PartitionProduceData(index=n, records=None) for n in range(20_000)]
-    asked[7].records = memoryview(served.lab.batch(2))
+    asked[7].records = memoryview(served.harness.batch(2))
     request = ProduceRequest(acks=1, topic_data=[ProduceRequest.TopicProduceData(name="t", partition_data=asked)])
     work: Any = produce.handle(served, RequestContext(0, 9, "me", "", "", 1), request)  # type: ignore[arg-type]
     steps = 0

@@ -22,21 +22,21 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import alter_replica_log_dirs, describe_log_dirs
 from klamm.server.quotas.replication_quota import ReplicationQuota
-from tests.server.replication.replication_lab import TOPIC_ID, Lab, LabBroker, batch
+from tests.server.replication.replication_harness import TOPIC_ID, LabBroker, ReplicationHarness, batch
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
 def move(broker: LabBroker, path: str, topic: str = "t", index: int = 0) -> int:
     row = AlterReplicaLogDirsRequest.AlterReplicaLogDir
     topics = [row.AlterReplicaLogDirTopic(name=topic, partitions=[index])]
     request = AlterReplicaLogDirsRequest(dirs=[row(path=path, topics=topics)])
-    broker.broker.metadata = cast(MetadataNode, SimpleNamespace(image=broker.lab.image))
+    broker.broker.metadata = cast(MetadataNode, SimpleNamespace(image=broker.harness.image))
     answer = do_at_once(
         alter_replica_log_dirs.handle(broker.broker, broker.context(apis.ALTER_REPLICA_LOG_DIRS, 2), request)
     )
@@ -47,74 +47,74 @@ def other(broker: LabBroker) -> str:
     return next(path for path in broker.dirs if path != broker.log().log_dir.path)
 
 
-async def test_a_leader_serves_requests_while_it_moves(lab: Lab) -> None:
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([1, 2])
+async def test_a_leader_serves_requests_while_it_moves(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1, 2])
     for n in range(5):
-        await lab[1].produced(batch(3, first=3 * n))
-    target = other(lab[1])
-    before = await lab[1].fetched(0)
-    assert move(lab[1], target) == errors.NONE
-    await lab[1].produced(batch(2))
-    await eventually(lambda: lab[1].log().log_dir.path == target)
-    assert lab.partition().directory(1) == lab[1].log_dirs.directory_ids[target]
-    assert lab[1].replicas.by_id(TOPIC_ID, 0).log is lab[1].log()
-    after = await lab[1].fetched(0)
+        await harness[1].produced(batch(3, first=3 * n))
+    target = other(harness[1])
+    before = await harness[1].fetched(0)
+    assert move(harness[1], target) == errors.NONE
+    await harness[1].produced(batch(2))
+    await eventually(lambda: harness[1].log().log_dir.path == target)
+    assert harness.partition().directory(1) == harness[1].log_dirs.directory_ids[target]
+    assert harness[1].replicas.by_id(TOPIC_ID, 0).log is harness[1].log()
+    after = await harness[1].fetched(0)
     assert bytes(after.records or b"").startswith(bytes(before.records or b"-"))
-    assert (await lab[1].produced(batch(1))).base_offset == 17
-    assert lab[1].log().epochs.entries() == [(0, 0)]
-    await eventually(lambda: lab[2].log().log_end_offset == 18)
+    assert (await harness[1].produced(batch(1))).base_offset == 17
+    assert harness[1].log().epochs.entries() == [(0, 0)]
+    await eventually(lambda: harness[2].log().log_end_offset == 18)
 
 
-async def test_a_follower_moves_while_it_fetches(lab: Lab) -> None:
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([1, 2])
-    await lab[1].produced(batch(3))
-    target = other(lab[2])
-    assert move(lab[2], target) == errors.NONE
-    while lab[2].log().log_dir.path != target:
-        assert (await lab[1].produced(batch(2, 1000))).error_code == errors.NONE
-    assert (await lab[1].produced(batch(1))).error_code == errors.NONE
-    assert lab[2].log().log_end_offset == lab[1].log().log_end_offset
-    await lab[2].stop()
-    await lab.start_broker(lab[2])
-    assert lab[2].log().log_dir.path == target
-    assert (await lab[1].produced(batch(1))).error_code == errors.NONE
+async def test_a_follower_moves_while_it_fetches(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1, 2])
+    await harness[1].produced(batch(3))
+    target = other(harness[2])
+    assert move(harness[2], target) == errors.NONE
+    while harness[2].log().log_dir.path != target:
+        assert (await harness[1].produced(batch(2, 1000))).error_code == errors.NONE
+    assert (await harness[1].produced(batch(1))).error_code == errors.NONE
+    assert harness[2].log().log_end_offset == harness[1].log().log_end_offset
+    await harness[2].stop()
+    await harness.start_broker(harness[2])
+    assert harness[2].log().log_dir.path == target
+    assert (await harness[1].produced(batch(1))).error_code == errors.NONE
 
 
-async def test_a_truncation_applies_to_the_copy(lab: Lab) -> None:
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([1, 2])
-    await lab[1].produced(batch(3))
-    lab[1].is_up = False
-    lab.change(leader=2, isr=[2])
-    lost = lab[1].produce(batch(4), timeout_ms=100)
+async def test_a_truncation_applies_to_the_copy(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1, 2])
+    await harness[1].produced(batch(3))
+    harness[1].is_up = False
+    harness.change(leader=2, isr=[2])
+    lost = harness[1].produce(batch(4), timeout_ms=100)
     await lost
-    target = other(lab[1])
-    lab[1].is_up = True
+    target = other(harness[1])
+    harness[1].is_up = True
     told: list[bytes] = []
-    lab[1].replicas.report_directory = lambda _topic_id, _index, directory_id: told.append(directory_id)
-    assert move(lab[1], target) == errors.NONE
+    harness[1].replicas.report_directory = lambda _topic_id, _index, directory_id: told.append(directory_id)
+    assert move(harness[1], target) == errors.NONE
     await eventually(lambda: told)
-    assert lab[1].replicas.moves.futures()[0][0].log_end_offset == 7
-    lab.change(leader=2)
-    await lab[2].produced(batch(1))
-    lab.assign(1, 0, told[0])
-    await eventually(lambda: lab[1].log().log_dir.path == target)
-    await eventually(lambda: (lab[1].log().log_end_offset, lab[1].log().high_watermark) == (4, 4))
-    assert lab[1].log().epochs.entries() == [(0, 0), (2, 3)]
+    assert harness[1].replicas.moves.futures()[0][0].log_end_offset == 7
+    harness.change(leader=2)
+    await harness[2].produced(batch(1))
+    harness.assign(1, 0, told[0])
+    await eventually(lambda: harness[1].log().log_dir.path == target)
+    await eventually(lambda: (harness[1].log().log_end_offset, harness[1].log().high_watermark) == (4, 4))
+    assert harness[1].log().epochs.entries() == [(0, 0), (2, 3)]
 
 
-async def test_a_move_is_described_and_cancelled(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b", "/c"))
-    lab.create([1])
-    await lab[1].produced(batch(3))
-    here = lab[1].log().log_dir.path
-    first, second = (path for path in lab[1].dirs if path != here)
-    assert move(lab[1], first) == errors.NONE
+async def test_a_move_is_described_and_cancelled(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b", "/c"))
+    harness.create([1])
+    await harness[1].produced(batch(3))
+    here = harness[1].log().log_dir.path
+    first, second = (path for path in harness[1].dirs if path != here)
+    assert move(harness[1], first) == errors.NONE
     answer = do_at_once(
         describe_log_dirs.handle(
-            lab[1].broker, lab[1].context(apis.DESCRIBE_LOG_DIRS, 4), DescribeLogDirsRequest(topics=None)
+            harness[1].broker, harness[1].context(apis.DESCRIBE_LOG_DIRS, 4), DescribeLogDirsRequest(topics=None)
         )
     )
     rows = {
@@ -122,23 +122,23 @@ async def test_a_move_is_described_and_cancelled(lab: Lab) -> None:
         for row in answer.results
     }
     assert rows == {here: [(False, 0)], first: [(True, 3)], second: []}
-    assert move(lab[1], second) == errors.NONE
-    assert [f.log_dir.path for f, _ in lab[1].replicas.moves.futures()] == [second]
-    await eventually(lambda: lab[1].log().log_dir.path == second)
-    assert lab[1].replicas.moves.futures() == []
+    assert move(harness[1], second) == errors.NONE
+    assert [f.log_dir.path for f, _ in harness[1].replicas.moves.futures()] == [second]
+    await eventually(lambda: harness[1].log().log_dir.path == second)
+    assert harness[1].replicas.moves.futures() == []
 
 
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 
 
-async def held_up(lab: Lab) -> str:
+async def held_up(harness: ReplicationHarness) -> str:
     """Start a throttled move, which stops after the first records. Returns the target."""
-    lab.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value="1000"))
+    harness.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value="1000"))
     for n in range(5):
-        await lab[1].produced(batch(1, 600_000, first=n))
-    target = other(lab[1])
-    assert move(lab[1], target) == errors.NONE
-    moves, is_exceeded = lab[1].replicas.moves, ReplicationQuota.is_exceeded
+        await harness[1].produced(batch(1, 600_000, first=n))
+    target = other(harness[1])
+    assert move(harness[1], target) == errors.NONE
+    moves, is_exceeded = harness[1].replicas.moves, ReplicationQuota.is_exceeded
     with mock.patch.object(ReplicationQuota, "is_exceeded", autospec=True, side_effect=is_exceeded) as checked:
         await eventually(lambda: checked.call_count > 5)  # more often than there are records
     (future, lag), *_ = moves.futures()
@@ -147,113 +147,113 @@ async def held_up(lab: Lab) -> str:
 
 
 @pytest.mark.settings("replica.alter.log.dirs.io.max.bytes.per.second", of="broker-quota")
-async def test_a_throttled_move_takes_its_time(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    target = await held_up(lab)
-    lab.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
-    await eventually(lambda: lab[1].log().log_dir.path == target)
+async def test_a_throttled_move_takes_its_time(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    target = await held_up(harness)
+    harness.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
+    await eventually(lambda: harness[1].log().log_dir.path == target)
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-async def test_an_unfinished_move_continues_after_a_restart(lab: Lab, is_clean: bool) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    target = await held_up(lab)
-    before = [name for name in lab[1].disk.list_directory(target) if name.endswith("-future")]
-    await lab[1].stop(is_clean=is_clean)
-    await lab.start_broker(lab[1])
-    (future, lag), *_ = lab[1].replicas.moves.futures()
+async def test_an_unfinished_move_continues_after_a_restart(harness: ReplicationHarness, is_clean: bool) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    target = await held_up(harness)
+    before = [name for name in harness[1].disk.list_directory(target) if name.endswith("-future")]
+    await harness[1].stop(is_clean=is_clean)
+    await harness.start_broker(harness[1])
+    (future, lag), *_ = harness[1].replicas.moves.futures()
     assert future.log_end_offset == 5 - lag > 0, "what was copied is not copied again"
     assert future.directory == f"{target}/{before[0]}"
-    lab.change(leader=1)
-    assert (await lab[1].produced(batch(1))).base_offset == 5
-    lab.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
-    await eventually(lambda: lab[1].log().log_dir.path == target)
-    assert lab[1].log().log_end_offset == 6
-    assert lab.partition().directory(1) == lab[1].log_dirs.directory_ids[target]
-    await lab[1].stop()
-    await lab.start_broker(lab[1])
-    assert lab[1].log().log_end_offset == 6 and lab[1].log_dirs.futures == {}
+    harness.change(leader=1)
+    assert (await harness[1].produced(batch(1))).base_offset == 5
+    harness.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
+    await eventually(lambda: harness[1].log().log_dir.path == target)
+    assert harness[1].log().log_end_offset == 6
+    assert harness.partition().directory(1) == harness[1].log_dirs.directory_ids[target]
+    await harness[1].stop()
+    await harness.start_broker(harness[1])
+    assert harness[1].log().log_end_offset == 6 and harness[1].log_dirs.futures == {}
 
 
-async def test_a_copy_beyond_the_log_end_after_a_crash_is_truncated(lab: Lab) -> None:
+async def test_a_copy_beyond_the_log_end_after_a_crash_is_truncated(harness: ReplicationHarness) -> None:
     """The copy has records that the replica has lost in the crash."""
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([1, 2])
-    target = await held_up(lab)
-    await lab[1].stop(is_clean=False)
-    lab[1].disk.write_atomic(f"{lab[1].log().directory}/{0:020}.log", b"")
-    lab.change(leader=2, isr=[2])
-    assert (await lab[2].produced(batch(1))).base_offset == 5
-    await lab.start_broker(lab[1])
-    assert (lab[1].log().log_end_offset, lab[1].log_dirs.futures["t", 0].log_end_offset) == (0, 1)
-    lab.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
-    await eventually(lambda: lab[1].log().log_dir.path == target)
-    await eventually(lambda: lab[1].log().log_end_offset == 6)
-    assert bytes(lab[1].log().read(0, 1 << 23).data) == bytes(lab[2].log().read(0, 1 << 23).data)
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1, 2])
+    target = await held_up(harness)
+    await harness[1].stop(is_clean=False)
+    harness[1].disk.write_atomic(f"{harness[1].log().directory}/{0:020}.log", b"")
+    harness.change(leader=2, isr=[2])
+    assert (await harness[2].produced(batch(1))).base_offset == 5
+    await harness.start_broker(harness[1])
+    assert (harness[1].log().log_end_offset, harness[1].log_dirs.futures["t", 0].log_end_offset) == (0, 1)
+    harness.publish(ConfigRecord(resource_type=4, resource_name="1", name=RATE, value=None))
+    await eventually(lambda: harness[1].log().log_dir.path == target)
+    await eventually(lambda: harness[1].log().log_end_offset == 6)
+    assert bytes(harness[1].log().read(0, 1 << 23).data) == bytes(harness[2].log().read(0, 1 << 23).data)
 
 
-async def test_a_replica_that_moves_back_ignores_old_checkpoints(lab: Lab) -> None:
+async def test_a_replica_that_moves_back_ignores_old_checkpoints(harness: ReplicationHarness) -> None:
     """When a replica leaves a directory, it is removed from the checkpoints there."""
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    await lab[1].produced(batch(3))
-    home = lab[1].log().log_dir.path
-    lab[1].log().flush()
-    lab[1].log_dirs.checkpoint_recovery_points()
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    await harness[1].produced(batch(3))
+    home = harness[1].log().log_dir.path
+    harness[1].log().flush()
+    harness[1].log_dirs.checkpoint_recovery_points()
     points = f"{home}/{checkpoint.RECOVERY_POINT}"
-    assert checkpoint.read_offsets(lab[1].disk, points) == {("t", 0): 3}
-    assert move(lab[1], other(lab[1])) == errors.NONE
-    await eventually(lambda: lab[1].log().log_dir.path != home)
-    await lab[1].stop(is_clean=False)
-    await lab.start_broker(lab[1])
-    assert move(lab[1], home) == errors.NONE
-    assert checkpoint.read_offsets(lab[1].disk, points) == {}
+    assert checkpoint.read_offsets(harness[1].disk, points) == {("t", 0): 3}
+    assert move(harness[1], other(harness[1])) == errors.NONE
+    await eventually(lambda: harness[1].log().log_dir.path != home)
+    await harness[1].stop(is_clean=False)
+    await harness.start_broker(harness[1])
+    assert move(harness[1], home) == errors.NONE
+    assert checkpoint.read_offsets(harness[1].disk, points) == {}
 
 
-async def test_a_target_that_fails_ends_the_move(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    target = await held_up(lab)
-    broken = next(directory for directory in lab[1].log_dirs.directories if directory.path == target)
+async def test_a_target_that_fails_ends_the_move(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    target = await held_up(harness)
+    broken = next(directory for directory in harness[1].log_dirs.directories if directory.path == target)
     broken.fail(OSError(5, "broken"))
-    await eventually(lambda: lab[1].replicas.moves.futures() == [])
-    assert lab[1].log_dirs.futures == {}
-    assert (await lab[1].produced(batch(1))).base_offset == 5
-    assert move(lab[1], target) == errors.KAFKA_STORAGE_ERROR
-    lab[1].log_dirs.checkpoint_recovery_points()
+    await eventually(lambda: harness[1].replicas.moves.futures() == [])
+    assert harness[1].log_dirs.futures == {}
+    assert (await harness[1].produced(batch(1))).base_offset == 5
+    assert move(harness[1], target) == errors.KAFKA_STORAGE_ERROR
+    harness[1].log_dirs.checkpoint_recovery_points()
 
 
-async def test_refusals(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    assert move(lab[1], "/nowhere") == errors.LOG_DIR_NOT_FOUND
-    assert move(lab[1], "/b/") == errors.LOG_DIR_NOT_FOUND
-    assert move(lab[1], lab[1].log().log_dir.path) == errors.NONE
-    assert move(lab[1], "/b", "long" * 60) == errors.INVALID_TOPIC_EXCEPTION
-    assert move(lab[1], "/b", index=7) == errors.UNKNOWN_TOPIC_OR_PARTITION
+async def test_refusals(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    assert move(harness[1], "/nowhere") == errors.LOG_DIR_NOT_FOUND
+    assert move(harness[1], "/b/") == errors.LOG_DIR_NOT_FOUND
+    assert move(harness[1], harness[1].log().log_dir.path) == errors.NONE
+    assert move(harness[1], "/b", "long" * 60) == errors.INVALID_TOPIC_EXCEPTION
+    assert move(harness[1], "/b", index=7) == errors.UNKNOWN_TOPIC_OR_PARTITION
 
 
-async def test_a_replica_of_another_broker_is_not_available(lab: Lab) -> None:
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([2])
-    assert move(lab[1], "/b") == errors.REPLICA_NOT_AVAILABLE
+async def test_a_replica_of_another_broker_is_not_available(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([2])
+    assert move(harness[1], "/b") == errors.REPLICA_NOT_AVAILABLE
 
 
 @pytest.mark.parametrize("path", ["/a", "/b"])
-async def test_a_new_replica_is_created_in_the_requested_directory(lab: Lab, path: str) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    assert move(lab[1], path) == errors.UNKNOWN_TOPIC_OR_PARTITION  # but the directory is remembered, as in Kafka
-    lab.create([1])
-    assert lab[1].log().log_dir.path == path
+async def test_a_new_replica_is_created_in_the_requested_directory(harness: ReplicationHarness, path: str) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    assert move(harness[1], path) == errors.UNKNOWN_TOPIC_OR_PARTITION  # but the directory is remembered, as in Kafka
+    harness.create([1])
+    assert harness[1].log().log_dir.path == path
 
 
-async def test_a_move_ends_if_the_old_directory_fails(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    lab.create([1])
-    await lab[1].produced(batch(3))
-    home, target, disk = lab[1].log().log_dir.path, other(lab[1]), lab[1].disk
+async def test_a_move_ends_if_the_old_directory_fails(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    harness.create([1])
+    await harness[1].produced(batch(3))
+    home, target, disk = harness[1].log().log_dir.path, other(harness[1]), harness[1].disk
     rename = disk.rename
 
     def fails(source: str, new: str, *, wait: bool = True) -> None:
@@ -262,14 +262,14 @@ async def test_a_move_ends_if_the_old_directory_fails(lab: Lab) -> None:
         rename(source, new)
 
     disk.rename = fails  # type: ignore[method-assign]
-    assert move(lab[1], target) == errors.NONE
-    await eventually(lambda: list(lab[1].log_dirs.directory_ids) == [target])
-    assert (await lab[1].produced(batch(1))).base_offset == 3
-    assert lab[1].log().log_dir.path == target
+    assert move(harness[1], target) == errors.NONE
+    await eventually(lambda: list(harness[1].log_dirs.directory_ids) == [target])
+    assert (await harness[1].produced(batch(1))).base_offset == 3
+    assert harness[1].log().log_dir.path == target
     disk.rename = rename  # type: ignore[method-assign]
-    await lab[1].stop()
-    await lab.start_broker(lab[1])
-    assert lab[1].log().log_dir.path == target and lab[1].log().log_end_offset == 4, "two copies, one counts"
+    await harness[1].stop()
+    await harness.start_broker(harness[1])
+    assert harness[1].log().log_dir.path == target and harness[1].log().log_end_offset == 4, "two copies, one counts"
 
 
 class NeverDone(InlineIo):
@@ -292,18 +292,18 @@ class NeverDone(InlineIo):
             super().submit(*self.held.pop(0))
 
 
-async def test_the_move_of_a_busy_replica_ends(lab: Lab) -> None:
-    await lab.start(1, dirs=("/a", "/b"))
-    await lab[1].stop()
-    writer = lab[1].writer = NeverDone()
-    await lab.start_broker(lab[1])
-    lab.create([1])
-    writer.home = lab[1].log().log_dir.path
-    target, sent = other(lab[1]), [lab[1].produce(batch(1, LARGE_WRITE_BYTES))]
-    assert move(lab[1], target) == errors.NONE
-    while lab[1].log().log_dir.path != target:
-        assert lab[1].log().has_pending_writes and len(sent) < 1000
-        sent.append(lab[1].produce(batch(1, LARGE_WRITE_BYTES, first=len(sent))))
+async def test_the_move_of_a_busy_replica_ends(harness: ReplicationHarness) -> None:
+    await harness.start(1, dirs=("/a", "/b"))
+    await harness[1].stop()
+    writer = harness[1].writer = NeverDone()
+    await harness.start_broker(harness[1])
+    harness.create([1])
+    writer.home = harness[1].log().log_dir.path
+    target, sent = other(harness[1]), [harness[1].produce(batch(1, LARGE_WRITE_BYTES))]
+    assert move(harness[1], target) == errors.NONE
+    while harness[1].log().log_dir.path != target:
+        assert harness[1].log().has_pending_writes and len(sent) < 1000
+        sent.append(harness[1].produce(batch(1, LARGE_WRITE_BYTES, first=len(sent))))
         await asyncio.sleep(0.005)
     await asyncio.gather(*sent)
-    assert lab[1].log().log_end_offset == len(sent)
+    assert harness[1].log().log_end_offset == len(sent)

@@ -8,22 +8,22 @@ from tests.log.conftest import Lab
 
 
 def test_a_single_in_sync_replica_commits_its_whole_log() -> None:
-    lab = Lab()
-    lab.append(lab.open(), lab.batch(5))
+    harness = Lab()
+    harness.append(harness.open(), harness.batch(5))
     # The checkpoint of the high watermark is older than the log end.
-    log = lab.open(high_watermark=2)
+    log = harness.open(high_watermark=2)
     assert (log.high_watermark, log.log_end_offset) == (2, 5)
     partition = Partition("t", b"\1" * 16, 0, log, leader_id=1, leader_epoch=1, isr=[1], wake_later=lambda _: None)
     assert partition.high_watermark == partition.visible_end(1) == 5
 
 
 def test_a_write_that_ends_after_the_leadership_is_not_acknowledged() -> None:
-    lab = Lab()
-    log = lab.open()
+    harness = Lab()
+    log = harness.open()
     partition = Partition("t", b"\1" * 16, 0, log, leader_id=1, leader_epoch=1, isr=[1], wake_later=lambda _: None)
     partition.resign()
     codes: list[int] = []
     partition.when_replicated(1, codes.append)
-    lab.append(log)  # the next leader's
+    harness.append(log)  # the next leader's
     partition.when_replicated(1, codes.append)
     assert codes == [errors.NOT_LEADER_OR_FOLLOWER] * 2

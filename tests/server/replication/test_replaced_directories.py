@@ -18,7 +18,7 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.node import Node
 from klamm.server.replication import replicas
 from klamm.server.replication.partition import Partition
-from tests.server.replication.replication_lab import TOPIC_ID, Lab, batch
+from tests.server.replication.replication_harness import TOPIC_ID, ReplicationHarness, batch
 from tests.server.replication.test_log_dir_failure import DIRS, append, create, in_directory, partition, start
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
@@ -73,39 +73,41 @@ async def test_a_directory_taken_out_of_log_dirs_and_put_back() -> None:
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
-async def test_a_broker_with_a_failed_disk_takes_a_reassigned_partition(lab: Lab) -> None:
-    await lab.start(2, dirs=("/a", "/b"))
-    lab.create([1])
-    await lab[1].produced(batch(3))
-    lab[2].log_dirs.directories[1].fail(OSError(errno.EIO, "Input/output error"))
-    await eventually(lambda: len(lab[2].log_dirs.directory_ids) == 1)
-    lab.change(replicas=[1, 2], adding_replicas=[2], directories=[lab.partition().directory(1), UNASSIGNED_DIR])
-    await eventually(lambda: lab.partition().isr == (1, 2))
-    assert lab[2].log().log_dir.path == "/a" and lab[2].log().log_end_offset == 3
+async def test_a_broker_with_a_failed_disk_takes_a_reassigned_partition(harness: ReplicationHarness) -> None:
+    await harness.start(2, dirs=("/a", "/b"))
+    harness.create([1])
+    await harness[1].produced(batch(3))
+    harness[2].log_dirs.directories[1].fail(OSError(errno.EIO, "Input/output error"))
+    await eventually(lambda: len(harness[2].log_dirs.directory_ids) == 1)
+    harness.change(replicas=[1, 2], adding_replicas=[2], directories=[harness.partition().directory(1), UNASSIGNED_DIR])
+    await eventually(lambda: harness.partition().isr == (1, 2))
+    assert harness[2].log().log_dir.path == "/a" and harness[2].log().log_end_offset == 3
 
 
-async def test_a_start_with_a_failed_disk(lab: Lab) -> None:
+async def test_a_start_with_a_failed_disk(harness: ReplicationHarness) -> None:
     """New partitions go to a healthy directory. Those that may be on the failed one stay offline."""
-    await lab.start(2, dirs=("/a", "/b"))
-    await lab[2].stop()
-    lab.create([1, 2], partitions=2)
-    lab.assign(2, 1, lab[2].log_dirs.directory_ids["/b"])
-    lab[2].disk.write_atomic("/b/meta.properties", b"version=7\n")
-    await lab.start_broker(lab[2])
-    assert lab[2].log(0).log_dir.path == "/a" and lab[2].log_dirs.get("t", 1) is None
-    assert lab[2].replicas.moves.move("t", 0, "/b", None) == errors.KAFKA_STORAGE_ERROR
+    await harness.start(2, dirs=("/a", "/b"))
+    await harness[2].stop()
+    harness.create([1, 2], partitions=2)
+    harness.assign(2, 1, harness[2].log_dirs.directory_ids["/b"])
+    harness[2].disk.write_atomic("/b/meta.properties", b"version=7\n")
+    await harness.start_broker(harness[2])
+    assert harness[2].log(0).log_dir.path == "/a" and harness[2].log_dirs.get("t", 1) is None
+    assert harness[2].replicas.moves.move("t", 0, "/b", None) == errors.KAFKA_STORAGE_ERROR
 
 
-async def test_a_partition_is_opened_when_descriptors_are_available(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_partition_is_opened_when_descriptors_are_available(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(replicas, "_RETRY_MS", 10.0)
-    await lab.start(1, dirs=("/a", "/b"))
-    opened, disk = lab[1].disk.open, lab[1].disk
+    await harness.start(1, dirs=("/a", "/b"))
+    opened, disk = harness[1].disk.open, harness[1].disk
     refused: list[str] = []
 
     def open_(path: str, *, create: bool = False) -> Any:
@@ -115,28 +117,28 @@ async def test_a_partition_is_opened_when_descriptors_are_available(lab: Lab, mo
         return opened(path, create=create)
 
     disk.open = open_  # type: ignore[method-assign]
-    lab.create([1], partitions=2)
-    assert (await lab[1].produced(batch(1))).error_code == errors.NOT_LEADER_OR_FOLLOWER, "to be tried again"
-    await eventually(lambda: len(lab[1].log_dirs.logs) == 2)
-    assert len(refused) == 3 and len(lab[1].log_dirs.directory_ids) == 2
-    assert [(await lab[1].produced(batch(1), index=n)).base_offset for n in range(2)] == [0, 0]
+    harness.create([1], partitions=2)
+    assert (await harness[1].produced(batch(1))).error_code == errors.NOT_LEADER_OR_FOLLOWER, "to be tried again"
+    await eventually(lambda: len(harness[1].log_dirs.logs) == 2)
+    assert len(refused) == 3 and len(harness[1].log_dirs.directory_ids) == 2
+    assert [(await harness[1].produced(batch(1), index=n)).base_offset for n in range(2)] == [0, 0]
 
 
 @pytest.mark.parametrize("error", [KafkaError(errors.KAFKA_STORAGE_ERROR, "its disk fails"), ValueError("a fault")])
 async def test_an_error_of_one_partition_does_not_stop_metadata_changes(
-    lab: Lab, error: Exception, caplog: pytest.LogCaptureFixture
+    harness: ReplicationHarness, error: Exception, caplog: pytest.LogCaptureFixture
 ) -> None:
-    await lab.start(1)
+    await harness.start(1)
 
     def listener(partition: Partition, leads: bool) -> None:
         if partition.index == 1:
             raise error
 
-    lab[1].replicas.on_leadership(listener)
-    lab.create([1], partitions=3)
-    assert sorted(partition.index for partition in lab[1].replicas) == [0, 1, 2]
+    harness[1].replicas.on_leadership(listener)
+    harness.create([1], partitions=3)
+    assert sorted(partition.index for partition in harness[1].replicas) == [0, 1, 2]
     assert "cannot apply the metadata to t-1" in caplog.text
     assert ("Traceback" in caplog.text) is isinstance(error, ValueError)
-    assert lab[1].replicas.applied_offset(1 << 60) == 1 << 60
-    lab.publish(m.RemoveTopicRecord(topic_id=TOPIC_ID))
-    assert not lab[1].log_dirs.logs
+    assert harness[1].replicas.applied_offset(1 << 60) == 1 << 60
+    harness.publish(m.RemoveTopicRecord(topic_id=TOPIC_ID))
+    assert not harness[1].log_dirs.logs

@@ -17,14 +17,14 @@ from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.replicas import Replicas
 from tests.deferred_io import DeferredIo
-from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab, LabBroker, batch
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, LabBroker, ReplicationHarness, batch
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
 def content(broker: LabBroker, end: int | None = None) -> bytes:
@@ -39,190 +39,194 @@ def content(broker: LabBroker, end: int | None = None) -> bytes:
     return bytes(data)
 
 
-def ends(lab: Lab) -> list[tuple[int, int]]:
-    return [(b.log().log_end_offset, b.log().high_watermark) for b in lab.brokers.values()]
+def ends(harness: ReplicationHarness) -> list[tuple[int, int]]:
+    return [(b.log().log_end_offset, b.log().high_watermark) for b in harness.brokers.values()]
 
 
-async def test_records_on_all_replicas_are_acknowledged(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3])
-    answers = [await lab[1].produced(batch(3)) for _ in range(4)]
+async def test_records_on_all_replicas_are_acknowledged(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3])
+    answers = [await harness[1].produced(batch(3)) for _ in range(4)]
     assert [(a.error_code, a.base_offset) for a in answers] == [(0, 0), (0, 3), (0, 6), (0, 9)]
     # All replicas have it. Followers get the high watermark with the next fetch.
-    assert [end for end, _ in ends(lab)] == [12, 12, 12]
-    await eventually(lambda: ends(lab) == [(12, 12)] * 3)
-    assert content(lab[1]) == content(lab[2]) == content(lab[3])
-    assert lab[2].log().epochs.entries() == [(0, 0)]
+    assert [end for end, _ in ends(harness)] == [12, 12, 12]
+    await eventually(lambda: ends(harness) == [(12, 12)] * 3)
+    assert content(harness[1]) == content(harness[2]) == content(harness[3])
+    assert harness[2].log().epochs.entries() == [(0, 0)]
 
 
-async def test_pipelined_requests_get_responses_in_order(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    waiting = [lab[1].produce(batch(1, first=n)) for n in range(50)]
+async def test_pipelined_requests_get_responses_in_order(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    waiting = [harness[1].produce(batch(1, first=n)) for n in range(50)]
     rows = [(await answer).responses[0].partition_responses[0] for answer in waiting]
     assert [row.base_offset for row in rows] == list(range(50))
 
 
-async def test_acks_one_does_not_wait(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[2].stop()
-    assert (await lab[1].produced(acks=1)).error_code == errors.NONE
-    assert lab[1].log().high_watermark == 0
+async def test_acks_one_does_not_wait(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[2].stop()
+    assert (await harness[1].produced(acks=1)).error_code == errors.NONE
+    assert harness[1].log().high_watermark == 0
 
 
-async def test_replication_times_out(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[2].stop()
-    answer = await lab[1].produced(timeout_ms=30)
+async def test_replication_times_out(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[2].stop()
+    answer = await harness[1].produced(timeout_ms=30)
     assert (answer.error_code, answer.base_offset) == (errors.REQUEST_TIMED_OUT, 0)
 
 
-async def test_a_lagging_follower_leaves_and_rejoins_the_isr(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3], min_insync_replicas="2")
-    await lab[1].produced()
-    await lab[3].stop()
-    answer = await lab[1].produced()  # waits until 3 has left the ISR
+async def test_a_lagging_follower_leaves_and_rejoins_the_isr(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3], min_insync_replicas="2")
+    await harness[1].produced()
+    await harness[3].stop()
+    answer = await harness[1].produced()  # waits until 3 has left the ISR
     assert answer.error_code == errors.NONE
-    assert lab.partition().isr == (1, 2)
-    await lab[2].stop()
-    assert (await lab[1].produced(timeout_ms=1000)).error_code == errors.REQUEST_TIMED_OUT
-    assert lab.partition().isr == (1,)
-    assert (await lab[1].produced()).error_code == errors.NOT_ENOUGH_REPLICAS
-    high_watermark = lab[1].log().high_watermark
-    assert (await lab[1].produced(acks=1)).error_code == errors.NONE
-    assert lab[1].log().high_watermark == high_watermark  # nothing is committed below min.insync.replicas
-    await lab.start_broker(lab[2])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2})
-    await lab.start_broker(lab[3])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2, 3})
-    await eventually(lambda: len(set(ends(lab))) == 1)
-    assert content(lab[1]) == content(lab[2]) == content(lab[3])
+    assert harness.partition().isr == (1, 2)
+    await harness[2].stop()
+    assert (await harness[1].produced(timeout_ms=1000)).error_code == errors.REQUEST_TIMED_OUT
+    assert harness.partition().isr == (1,)
+    assert (await harness[1].produced()).error_code == errors.NOT_ENOUGH_REPLICAS
+    high_watermark = harness[1].log().high_watermark
+    assert (await harness[1].produced(acks=1)).error_code == errors.NONE
+    assert harness[1].log().high_watermark == high_watermark  # nothing is committed below min.insync.replicas
+    await harness.start_broker(harness[2])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2})
+    await harness.start_broker(harness[3])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
+    await eventually(lambda: len(set(ends(harness))) == 1)
+    assert content(harness[1]) == content(harness[2]) == content(harness[3])
 
 
-async def test_a_replaced_leader_truncates_uncommitted_records(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3])
-    await lab[1].produced(batch(5))
+async def test_a_replaced_leader_truncates_uncommitted_records(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3])
+    await harness[1].produced(batch(5))
     # Disconnected: it does not know the new leader.
-    lab[1].is_up = False
-    lab.change(leader=2, isr=[2, 3])
-    lost = lab[1].produce(batch(4))
-    assert lab[1].log().log_end_offset == 9
-    await lab[2].produced(batch(2))
-    lab[1].is_up = True
-    lab.change(leader=2)  # gets the metadata, with a new epoch
+    harness[1].is_up = False
+    harness.change(leader=2, isr=[2, 3])
+    lost = harness[1].produce(batch(4))
+    assert harness[1].log().log_end_offset == 9
+    await harness[2].produced(batch(2))
+    harness[1].is_up = True
+    harness.change(leader=2)  # gets the metadata, with a new epoch
     assert (await lost).responses[0].partition_responses[0].error_code == errors.NOT_LEADER_OR_FOLLOWER
-    await eventually(lambda: [end for end, _ in ends(lab)] == [7, 7, 7])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2, 3})
-    assert content(lab[1]) == content(lab[2]) == content(lab[3])
-    assert lab[1].log().epochs.entries()[:2] == [(0, 0), (1, 5)]
+    await eventually(lambda: [end for end, _ in ends(harness)] == [7, 7, 7])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
+    assert content(harness[1]) == content(harness[2]) == content(harness[3])
+    assert harness[1].log().epochs.entries()[:2] == [(0, 0), (1, 5)]
 
 
-async def test_a_replaced_leader_syncs_before_it_fetches(lab: Lab) -> None:
-    await lab.start(2)
-    await lab[1].stop()
-    slow = lab[1].flusher = DeferredIo()
-    await lab[1].start()
-    lab.create([1, 2], flush_messages="1")
+async def test_a_replaced_leader_syncs_before_it_fetches(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    await harness[1].stop()
+    slow = harness[1].flusher = DeferredIo()
+    await harness[1].start()
+    harness.create([1, 2], flush_messages="1")
     slow.run_all()
-    lab[1].produce(batch(3))
+    harness[1].produce(batch(3))
     assert len(slow), "its sync has not been made"
-    await eventually(lambda: lab[2].log().log_end_offset == 3)
-    lab.change(leader=2)
-    answer = lab[2].produce(batch(1), timeout_ms=100)
+    await eventually(lambda: harness[2].log().log_end_offset == 3)
+    harness.change(leader=2)
+    answer = harness[2].produce(batch(1), timeout_ms=100)
     assert (await answer).responses[0].partition_responses[0].error_code == errors.REQUEST_TIMED_OUT
-    assert lab[2].log().high_watermark == 0 and lab[1].log().synced_offset == 0
+    assert harness[2].log().high_watermark == 0 and harness[1].log().synced_offset == 0
     slow.run_all()
-    await eventually(lambda: lab[1].log().log_end_offset == 4)
+    await eventually(lambda: harness[1].log().log_end_offset == 4)
     slow.run_all()
-    await eventually(lambda: lab[2].log().high_watermark == 4)
+    await eventually(lambda: harness[2].log().high_watermark == 4)
 
 
-async def test_a_leader_that_missed_another_leader_does_not_trust_old_offsets(lab: Lab) -> None:
+async def test_a_leader_that_missed_another_leader_does_not_trust_old_offsets(harness: ReplicationHarness) -> None:
     """Broker 3 had all records, and truncated its log as a follower of 2, which 1 does not know."""
-    await lab.start(3)
-    lab.create([1, 2, 3], min_insync_replicas="2")
-    await lab[1].produced(batch(5))
-    await lab[2].stop()
-    waiting = lab[1].produce(batch(4))
-    await eventually(lambda: lab[3].log().log_end_offset == 9)
+    await harness.start(3)
+    harness.create([1, 2, 3], min_insync_replicas="2")
+    await harness[1].produced(batch(5))
+    await harness[2].stop()
+    waiting = harness[1].produce(batch(4))
+    await eventually(lambda: harness[3].log().log_end_offset == 9)
     # 3 reports it with its fetch offset.
-    leader = lab[1].replicas.by_id(TOPIC_ID, 0)
+    leader = harness[1].replicas.by_id(TOPIC_ID, 0)
     assert isinstance(leader, Partition) and leader.replication is not None
     followers = leader.replication.followers
     await eventually(lambda: followers[3].log_end_offset == 9)
     assert leader.high_watermark == 5 and not waiting.done()
-    lab[1].is_up = False  # it gets no metadata for a while
-    await lab.start_broker(lab[2])
-    lab.change(leader=2)
-    await eventually(lambda: lab[3].log().log_end_offset == 5)
-    await lab[2].stop()
-    await lab[3].stop()
-    lab[1].is_up = True
-    lab.change(leader=1, isr=[1, 3])
+    harness[1].is_up = False  # it gets no metadata for a while
+    await harness.start_broker(harness[2])
+    harness.change(leader=2)
+    await eventually(lambda: harness[3].log().log_end_offset == 5)
+    await harness[2].stop()
+    await harness[3].stop()
+    harness[1].is_up = True
+    harness.change(leader=1, isr=[1, 3])
     assert leader.replication.leader_epoch == 2
     assert leader.high_watermark == 5 and not waiting.done()
-    await lab.start_broker(lab[3])
+    await harness.start_broker(harness[3])
     assert (await waiting).responses[0].partition_responses[0].error_code == errors.NONE
-    assert content(lab[1]) == content(lab[3])
+    assert content(harness[1]) == content(harness[3])
 
 
 @pytest.mark.parametrize("error", [OverflowError("the index is full"), KafkaError(errors.CORRUPT_MESSAGE)])
 @pytest.mark.parametrize("where", ["append_as_follower", "update_high_watermark"])
 async def test_an_error_of_one_partition_does_not_stop_the_others(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, error: Exception, where: str
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch, error: Exception, where: str
 ) -> None:
-    await lab.start(2)
-    lab.create([1, 2], partitions=3)
-    await eventually(lambda: lab[2].log_dirs.get(TOPIC, 2))
+    await harness.start(2)
+    harness.create([1, 2], partitions=3)
+    await eventually(lambda: harness[2].log_dirs.get(TOPIC, 2))
     usual, attempts = getattr(PartitionLog, where), [0]
 
     def failing(log: PartitionLog, *args: Any) -> Any:
-        if log is lab[2].log(1) and (attempts[0] or log.log_end_offset or where == "append_as_follower"):
+        if log is harness[2].log(1) and (attempts[0] or log.log_end_offset or where == "append_as_follower"):
             attempts[0] += 1
             if attempts[0] < 4:
                 raise error
         return usual(log, *args)
 
     monkeypatch.setattr(PartitionLog, where, failing)
-    waiting = lab[1].produce(batch(3), index=1)
+    waiting = harness[1].produce(batch(3), index=1)
     for index in (0, 2):
-        assert (await lab[1].produced(batch(3), index=index)).error_code == errors.NONE
+        assert (await harness[1].produced(batch(3), index=index)).error_code == errors.NONE
     assert (await waiting).responses[0].partition_responses[0].error_code == errors.NONE
     await eventually(lambda: attempts[0] >= 4)
-    await eventually(lambda: [lab[2].log(index).high_watermark for index in range(3)] == [3, 3, 3])
+    await eventually(lambda: [harness[2].log(index).high_watermark for index in range(3)] == [3, 3, 3])
 
 
-async def test_a_log_that_cannot_be_read_does_not_stop_the_others(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    await lab.start(2)
-    lab.create([1, 2], partitions=3)
+async def test_a_log_that_cannot_be_read_does_not_stop_the_others(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await harness.start(2)
+    harness.create([1, 2], partitions=3)
     usual, is_broken = PartitionLog.read, [True]
 
     def failing(log: PartitionLog, *args: Any, **more: Any) -> Any:
-        if is_broken[0] and log is lab[1].log(1) and log.log_end_offset:
+        if is_broken[0] and log is harness[1].log(1) and log.log_end_offset:
             raise IndexError("a fault")
         return usual(log, *args, **more)
 
     monkeypatch.setattr(PartitionLog, "read", failing)
-    broken, *others = [lab[1].produce(batch(3), index=index) for index in (1, 0, 2)]
+    broken, *others = [harness[1].produce(batch(3), index=index) for index in (1, 0, 2)]
     codes = [(await answer).responses[0].partition_responses[0].error_code for answer in others]
     assert (codes, broken.done()) == ([errors.NONE] * 2, False)
     is_broken[0] = False
     assert (await broken).responses[0].partition_responses[0].error_code == errors.NONE
 
 
-async def test_records_of_a_later_leader_epoch_are_ignored(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_records_of_a_later_leader_epoch_are_ignored(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A Kafka leader that is replaced while it sends a response includes later records."""
-    await lab.start(2)
-    lab.create([1, 2])
+    await harness.start(2)
+    harness.create([1, 2])
     usual, sent = PartitionLog.read, [0]
 
     def read(log: PartitionLog, *args: Any, **more: Any) -> Any:
         found = usual(log, *args, **more)
-        if log is lab[1].log() and found.data and sent[0] < 3:
+        if log is harness[1].log() and found.data and sent[0] < 3:
             data = bytearray(found.data)
             data[12:16] = (7).to_bytes(4, "big")  # the partition leader epoch of the first batch
             sent[0] += 1
@@ -230,15 +234,15 @@ async def test_records_of_a_later_leader_epoch_are_ignored(lab: Lab, monkeypatch
         return found
 
     monkeypatch.setattr(PartitionLog, "read", read)
-    assert (await lab[1].produced(batch(3))).error_code == errors.NONE
-    assert (sent[0], lab[2].log().epochs.entries()) == (3, [(0, 0)])
-    assert content(lab[2]) == content(lab[1])
+    assert (await harness[1].produced(batch(3))).error_code == errors.NONE
+    assert (sent[0], harness[2].log().epochs.entries()) == (3, [(0, 0)])
+    assert content(harness[2]) == content(harness[1])
 
 
-async def test_a_waiting_request_that_fails_does_not_stop_the_others(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    leader = lab[1].replicas.by_id(TOPIC_ID, 0)
+async def test_a_waiting_request_that_fails_does_not_stop_the_others(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    leader = harness[1].replicas.by_id(TOPIC_ID, 0)
 
     def fault() -> None:
         raise IndexError("a fault")
@@ -247,19 +251,21 @@ async def test_a_waiting_request_that_fails_does_not_stop_the_others(lab: Lab) -
         wake = staticmethod(fault)
 
     leader.waiters[fault] = None
-    waiting = lab[1].fetch(0, wait_ms=60_000)
-    lab[1].replicas.wake_later(Faulty())
-    assert (await lab[1].produced(batch(3))).error_code == errors.NONE
+    waiting = harness[1].fetch(0, wait_ms=60_000)
+    harness[1].replicas.wake_later(Faulty())
+    assert (await harness[1].produced(batch(3))).error_code == errors.NONE
     assert (await waiting).responses[0].partitions[0].high_watermark == 3
 
 
-async def test_an_error_after_a_slow_write_does_not_stop_the_others(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    await lab.start(2)
-    await lab[2].stop()
-    slow = lab[2].writer = DeferredIo()
+async def test_an_error_after_a_slow_write_does_not_stop_the_others(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await harness.start(2)
+    await harness[2].stop()
+    slow = harness[2].writer = DeferredIo()
     monkeypatch.setattr(partition_log, "LARGE_WRITE_BYTES", 1000)
-    await lab.start_broker(lab[2])
-    lab.create([1, 2], partitions=2)
+    await harness.start_broker(harness[2])
+    harness.create([1, 2], partitions=2)
     usual, attempts = FollowedPartition.update_high_watermark, [0]
 
     def failing(partition: FollowedPartition, high_watermark: int) -> None:
@@ -270,7 +276,7 @@ async def test_an_error_after_a_slow_write_does_not_stop_the_others(lab: Lab, mo
         usual(partition, high_watermark)
 
     monkeypatch.setattr(FollowedPartition, "update_high_watermark", failing)
-    waiting = [lab[1].produce(batch(3, 1000), index=index) for index in range(2)]
+    waiting = [harness[1].produce(batch(3, 1000), index=index) for index in range(2)]
 
     def is_done() -> bool:
         slow.run_all()
@@ -280,300 +286,304 @@ async def test_an_error_after_a_slow_write_does_not_stop_the_others(lab: Lab, mo
     assert {answer.result().responses[0].partition_responses[0].error_code for answer in waiting} == {errors.NONE}
 
 
-async def test_a_leader_that_never_wrote_forgets_its_epoch(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced(batch(3))
-    lab.change(leader=2)
-    lab.change(leader=1)
-    await lab[1].produced(batch(2))
-    await eventually(lambda: [end for end, _ in ends(lab)] == [5, 5])
-    assert lab[1].log().epochs.entries()[-1] == lab[2].log().epochs.entries()[-1] == (2, 3)
+async def test_a_leader_that_never_wrote_forgets_its_epoch(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced(batch(3))
+    harness.change(leader=2)
+    harness.change(leader=1)
+    await harness[1].produced(batch(2))
+    await eventually(lambda: [end for end, _ in ends(harness)] == [5, 5])
+    assert harness[1].log().epochs.entries()[-1] == harness[2].log().epochs.entries()[-1] == (2, 3)
 
 
-async def test_a_follower_below_the_leaders_log_start_restarts_there(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced()
-    await lab[2].stop()
-    lab.change(isr=[1])
+async def test_a_follower_below_the_leaders_log_start_restarts_there(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced()
+    await harness[2].stop()
+    harness.change(isr=[1])
     for _ in range(10):
-        await lab[1].produced(batch(1, 100))
-    leader = lab[1].replicas.by_id(TOPIC_ID, 0)
+        await harness[1].produced(batch(1, 100))
+    leader = harness[1].replicas.by_id(TOPIC_ID, 0)
     leader.delete_records(8)
-    await lab.start_broker(lab[2])
-    await eventually(lambda: ends(lab) == [(11, 11), (11, 11)])
-    assert lab[2].log().log_start_offset == 8
-    await eventually(lambda: set(lab.partition().isr) == {1, 2})
+    await harness.start_broker(harness[2])
+    await eventually(lambda: ends(harness) == [(11, 11), (11, 11)])
+    assert harness[2].log().log_start_offset == 8
+    await eventually(lambda: set(harness.partition().isr) == {1, 2})
 
 
-async def test_an_unclean_leader_has_less(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced(batch(3))
-    await lab[2].stop()
-    lab.change(isr=[1])
-    await lab[1].produced(batch(4))
-    await lab[1].stop()
-    await lab.start_broker(lab[2])
-    lab.change(isr=[2], leader=2, leader_recovery_state=1)
-    await lab[2].produced(batch(1))
-    await lab.start_broker(lab[1])
-    await eventually(lambda: ends(lab) == [(4, 4), (4, 4)])
-    assert content(lab[1]) == content(lab[2])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2})
-    assert {row.leader_recovery_state for r in lab.asked for t in r.topics for row in t.partitions} == {0}
+async def test_an_unclean_leader_has_less(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced(batch(3))
+    await harness[2].stop()
+    harness.change(isr=[1])
+    await harness[1].produced(batch(4))
+    await harness[1].stop()
+    await harness.start_broker(harness[2])
+    harness.change(isr=[2], leader=2, leader_recovery_state=1)
+    await harness[2].produced(batch(1))
+    await harness.start_broker(harness[1])
+    await eventually(lambda: ends(harness) == [(4, 4), (4, 4)])
+    assert content(harness[1]) == content(harness[2])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2})
+    assert {row.leader_recovery_state for r in harness.asked for t in r.topics for row in t.partitions} == {0}
 
 
-async def test_a_fenced_broker_does_not_join_the_isr(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3])
-    lab.fence(3)
-    lab.change(isr=[1, 2])
-    await lab[1].produced(batch(3))
-    await eventually(lambda: lab[3].log().log_end_offset == 3)
-    assert lab.partition().isr == (1, 2)
-    lab.fence(3, -1)
-    await eventually(lambda: set(lab.partition().isr) == {1, 2, 3})
+async def test_a_fenced_broker_does_not_join_the_isr(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3])
+    harness.fence(3)
+    harness.change(isr=[1, 2])
+    await harness[1].produced(batch(3))
+    await eventually(lambda: harness[3].log().log_end_offset == 3)
+    assert harness.partition().isr == (1, 2)
+    harness.fence(3, -1)
+    await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
 
 
-async def test_refusals_of_the_controller(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced()
-    lab.answers = [errors.INELIGIBLE_REPLICA, errors.UNKNOWN_SERVER_ERROR, errors.NETWORK_EXCEPTION]
-    lab.change(isr=[1])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2})
-    assert len(lab.asked) == 4
+async def test_refusals_of_the_controller(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced()
+    harness.answers = [errors.INELIGIBLE_REPLICA, errors.UNKNOWN_SERVER_ERROR, errors.NETWORK_EXCEPTION]
+    harness.change(isr=[1])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2})
+    assert len(harness.asked) == 4
 
 
-async def test_one_request_at_a_time_for_all_partitions(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2], partitions=20)
-    await eventually(lambda: all(lab[2].log_dirs.get("t", index) for index in range(20)))
-    lab.holds = True
+async def test_one_request_at_a_time_for_all_partitions(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2], partitions=20)
+    await eventually(lambda: all(harness[2].log_dirs.get("t", index) for index in range(20)))
+    harness.holds = True
     for index in range(20):
-        lab.change(index, isr=[1])
-    await eventually(lambda: lab.held)
-    await eventually(lambda: all(p.replication and p.replication.pending for p in lab[1].replicas))
-    assert len(lab.held) == 1
-    lab.holds = False
-    lab.held[0]()
-    await eventually(lambda: all(set(lab.partition(index).isr) == {1, 2} for index in range(20)))
-    assert sum(len(t.partitions) for r in lab.asked for t in r.topics) == 20
+        harness.change(index, isr=[1])
+    await eventually(lambda: harness.held)
+    await eventually(lambda: all(p.replication and p.replication.pending for p in harness[1].replicas))
+    assert len(harness.held) == 1
+    harness.holds = False
+    harness.held[0]()
+    await eventually(lambda: all(set(harness.partition(index).isr) == {1, 2} for index in range(20)))
+    assert sum(len(t.partitions) for r in harness.asked for t in r.topics) == 20
 
 
-async def test_more_records_than_a_fetch_returns(lab: Lab) -> None:
-    await lab.start(2, replica_fetch_response_max_bytes="30000", replica_fetch_max_bytes="10000")
-    lab.create([1, 2], partitions=5)
+async def test_more_records_than_a_fetch_returns(harness: ReplicationHarness) -> None:
+    await harness.start(2, replica_fetch_response_max_bytes="30000", replica_fetch_max_bytes="10000")
+    harness.create([1, 2], partitions=5)
     for n in range(60):
-        assert (await lab[1].produced(batch(1, 3000), acks=1, index=n % 5)).error_code == errors.NONE
-    huge = await lab[1].produced(batch(1, 400_000))
+        assert (await harness[1].produced(batch(1, 3000), acks=1, index=n % 5)).error_code == errors.NONE
+    huge = await harness[1].produced(batch(1, 400_000))
     assert huge.error_code == errors.NONE
     for index in range(5):
-        await eventually(lambda i=index: lab[2].log(i).log_end_offset == lab[1].log(i).log_end_offset)  # type: ignore[misc]
-    assert content(lab[1]) == content(lab[2])
+        await eventually(lambda i=index: harness[2].log(i).log_end_offset == harness[1].log(i).log_end_offset)  # type: ignore[misc]
+    assert content(harness[1]) == content(harness[2])
 
 
-async def test_a_leader_limits_what_followers_fetch(lab: Lab) -> None:
+async def test_a_leader_limits_what_followers_fetch(harness: ReplicationHarness) -> None:
     """The leader applies `fetch.max.bytes`. A follower with a larger `min_bytes` does not wait for more."""
-    await lab.start(
+    await harness.start(
         2, replica_fetch_min_bytes="1000000", replica_fetch_wait_max_ms="20000", replica_lag_time_max_ms="30000"
     )
-    lab[1].broker.fetch_max_bytes = 4000
-    lab.create([1, 2])
-    answers = [lab[1].produce(batch(1, 1000)) for _ in range(4)]
+    harness[1].broker.fetch_max_bytes = 4000
+    harness.create([1, 2])
+    answers = [harness[1].produce(batch(1, 1000)) for _ in range(4)]
     codes = {(await answer).responses[0].partition_responses[0].error_code for answer in answers[:3]}
     assert codes == {errors.NONE}
 
 
-async def test_a_restarted_leader_has_lost_its_sessions(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3])
-    await lab[1].produced(batch(3))
-    await lab[1].stop()
-    lab.change(leader=2, isr=[2, 3])
-    assert (await lab[2].produced(batch(3))).error_code == errors.NONE
-    await lab.start_broker(lab[1])
-    await eventually(lambda: set(lab.partition().isr) == {1, 2, 3})
-    lab.change(leader=1)
-    assert (await lab[1].produced(batch(1))).error_code == errors.NONE
-    assert content(lab[1]) == content(lab[2]) == content(lab[3])
+async def test_a_restarted_leader_has_lost_its_sessions(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3])
+    await harness[1].produced(batch(3))
+    await harness[1].stop()
+    harness.change(leader=2, isr=[2, 3])
+    assert (await harness[2].produced(batch(3))).error_code == errors.NONE
+    await harness.start_broker(harness[1])
+    await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
+    harness.change(leader=1)
+    assert (await harness[1].produced(batch(1))).error_code == errors.NONE
+    assert content(harness[1]) == content(harness[2]) == content(harness[3])
 
 
-async def test_replicas_are_added_and_removed(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1])
-    await lab[1].produced(batch(3))
-    assert lab[1].replicas.by_id(TOPIC_ID, 0).replication is None
+async def test_replicas_are_added_and_removed(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1])
+    await harness[1].produced(batch(3))
+    assert harness[1].replicas.by_id(TOPIC_ID, 0).replication is None
     directory = bytes(15) + b"\1"
-    lab.change(replicas=[1, 2, 3], adding_replicas=[2, 3], directories=[directory] * 3)
-    await eventually(lambda: set(lab.partition().isr) == {1, 2, 3})
-    assert content(lab[1]) == content(lab[3])
-    lab.change(replicas=[2, 3], isr=[2, 3], adding_replicas=[], directories=[directory] * 2, leader=2)
-    assert lab[1].log_dirs.get("t", 0) is None
-    assert (await lab[2].produced()).error_code == errors.NONE
-    assert (await lab[1].produced()).error_code == errors.NOT_LEADER_OR_FOLLOWER
+    harness.change(replicas=[1, 2, 3], adding_replicas=[2, 3], directories=[directory] * 3)
+    await eventually(lambda: set(harness.partition().isr) == {1, 2, 3})
+    assert content(harness[1]) == content(harness[3])
+    harness.change(replicas=[2, 3], isr=[2, 3], adding_replicas=[], directories=[directory] * 2, leader=2)
+    assert harness[1].log_dirs.get("t", 0) is None
+    assert (await harness[2].produced()).error_code == errors.NONE
+    assert (await harness[1].produced()).error_code == errors.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_a_deleted_topic_stops_replication(lab: Lab) -> None:
+async def test_a_deleted_topic_stops_replication(harness: ReplicationHarness) -> None:
     from klamm.kproto.formats.metadata_records import RemoveTopicRecord
 
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[2].stop()
-    waiting = lab[1].produce(timeout_ms=60_000)
-    lab.publish(RemoveTopicRecord(topic_id=TOPIC_ID))
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[2].stop()
+    waiting = harness[1].produce(timeout_ms=60_000)
+    harness.publish(RemoveTopicRecord(topic_id=TOPIC_ID))
     answer = (await waiting).responses[0].partition_responses[0]
     assert answer.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION
-    assert list(lab[1].replicas) == []
+    assert list(harness[1].replicas) == []
 
 
-async def test_records_are_deleted_on_all_replicas(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2, 3])
-    await lab[1].produced(batch(1))
-    await lab[1].produced(batch(1))
-    leader = lab[1].replicas.by_id(TOPIC_ID, 0)
+async def test_records_are_deleted_on_all_replicas(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2, 3])
+    await harness[1].produced(batch(1))
+    await harness[1].produced(batch(1))
+    leader = harness[1].replicas.by_id(TOPIC_ID, 0)
     assert isinstance(leader, Partition)
     told: list[tuple[int, int]] = []
     leader.delete_records(1)
     leader.when_deleted(1, lambda code, low: told.append((code, low)))
-    lab[1].replicas.read_done()
+    harness[1].replicas.read_done()
     assert told == []
     await eventually(lambda: told)
     assert told == [(errors.NONE, 1)]
-    assert [b.log().log_start_offset for b in lab.brokers.values()] == [1, 1, 1]
+    assert [b.log().log_start_offset for b in harness.brokers.values()] == [1, 1, 1]
 
 
-async def test_delete_records_does_not_wait_for_a_fenced_broker(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced(batch(1))
-    await lab[2].stop()
-    leader = lab[1].replicas.by_id(TOPIC_ID, 0)
+async def test_delete_records_does_not_wait_for_a_fenced_broker(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced(batch(1))
+    await harness[2].stop()
+    leader = harness[1].replicas.by_id(TOPIC_ID, 0)
     told: list[tuple[int, int]] = []
     leader.delete_records(1)
     leader.when_deleted(1, lambda code, low: told.append((code, low)))
     assert told == []
-    lab.fence(2)
+    harness.fence(2)
     assert told == [(errors.NONE, 1)]
 
 
 @pytest.mark.parametrize("version", [12, 18])
-async def test_a_consumer_reads_from_a_follower(lab: Lab, version: int) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[1].produced(batch(3))
-    await eventually(lambda: lab[2].log().high_watermark == 3)
-    data = await lab[2].fetched(0, version=version)
+async def test_a_consumer_reads_from_a_follower(harness: ReplicationHarness, version: int) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[1].produced(batch(3))
+    await eventually(lambda: harness[2].log().high_watermark == 3)
+    data = await harness[2].fetched(0, version=version)
     assert (data.error_code, data.high_watermark) == (errors.NONE, 3)
-    assert data.records == content(lab[1])
-    waiting = lab[2].fetch(3, version=version, wait_ms=10_000)
-    await lab[1].produced(batch(2))
+    assert data.records == content(harness[1])
+    waiting = harness[2].fetch(3, version=version, wait_ms=10_000)
+    await harness[1].produced(batch(2))
     assert (await waiting).responses[0].partitions[0].high_watermark == 5
 
 
-async def test_old_consumers_read_from_leaders_only(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    assert (await lab[2].fetched(0, version=10)).error_code == errors.NOT_LEADER_OR_FOLLOWER
+async def test_old_consumers_read_from_leaders_only(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    assert (await harness[2].fetched(0, version=10)).error_code == errors.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_a_follower_checks_the_epoch_before_leadership(lab: Lab) -> None:
-    await lab.start(2)
-    lab.create([1, 2])
-    replicas = lab[2].broker.replicas
+async def test_a_follower_checks_the_epoch_before_leadership(harness: ReplicationHarness) -> None:
+    await harness.start(2)
+    harness.create([1, 2])
+    replicas = harness[2].broker.replicas
     assert replicas.readable(TOPIC, 0).leader_epoch == 0
     for epoch, code in ((-1, errors.NOT_LEADER_OR_FOLLOWER), (0, errors.NOT_LEADER_OR_FOLLOWER),
                         (5, errors.UNKNOWN_LEADER_EPOCH), (-2, errors.FENCED_LEADER_EPOCH)):  # fmt: skip
         with pytest.raises(KafkaError) as refused:
             replicas.at_epoch(TOPIC, 0, epoch)
         assert refused.value.code == code
-    assert lab[1].broker.replicas.at_epoch(TOPIC, 0, 0).leader_epoch == 0
-    data = await lab[2].fetched(0, version=10)
+    assert harness[1].broker.replicas.at_epoch(TOPIC, 0, 0).leader_epoch == 0
+    data = await harness[2].fetched(0, version=10)
     assert data.aborted_transactions is None  # the replica exists here, but cannot be read
 
 
-async def test_a_consumer_is_directed_to_its_rack(lab: Lab) -> None:
+async def test_a_consumer_is_directed_to_its_rack(harness: ReplicationHarness) -> None:
     selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-    await lab.start(3, ["a", "b", "c"], replica_selector_class=selector)
-    lab.create([1, 2, 3])
-    await lab[1].produced(batch(3))
-    assert [(await lab[1].fetched(0, rack=rack)).preferred_read_replica for rack in ("a", "b", "c", "d", "")] == [
+    await harness.start(3, ["a", "b", "c"], replica_selector_class=selector)
+    harness.create([1, 2, 3])
+    await harness[1].produced(batch(3))
+    assert [(await harness[1].fetched(0, rack=rack)).preferred_read_replica for rack in ("a", "b", "c", "d", "")] == [
         -1,
         2,
         3,
         -1,
         -1,
     ]
-    sent = await lab[1].fetched(0, rack="b")
+    sent = await harness[1].fetched(0, rack="b")
     assert (sent.records, sent.high_watermark) == (b"", 3)
-    assert (await lab[1].fetched(4, rack="b")).preferred_read_replica == -1  # it does not have that offset yet
-    lab.fence(2)
-    assert (await lab[1].fetched(0, rack="b")).preferred_read_replica == -1
+    assert (await harness[1].fetched(4, rack="b")).preferred_read_replica == -1  # it does not have that offset yet
+    harness.fence(2)
+    assert (await harness[1].fetched(0, rack="b")).preferred_read_replica == -1
 
 
-async def test_the_response_of_a_follower_names_the_leader(lab: Lab) -> None:
-    await lab.start(3)
-    lab.create([1, 2], partitions=1)
-    lab.change(leader=2)
-    produced = await lab[1].produce()
+async def test_the_response_of_a_follower_names_the_leader(harness: ReplicationHarness) -> None:
+    await harness.start(3)
+    harness.create([1, 2], partitions=1)
+    harness.change(leader=2)
+    produced = await harness[1].produce()
     row = produced.responses[0].partition_responses[0]
     assert (row.error_code, row.current_leader.leader_id, row.current_leader.leader_epoch) == (6, 2, 1)
-    assert [(n.node_id, n.port) for n in produced.node_endpoints] == [(2, lab[2].port)]
-    fetched = await lab[3].fetch(0)
+    assert [(n.node_id, n.port) for n in produced.node_endpoints] == [(2, harness[2].port)]
+    fetched = await harness[3].fetch(0)
     data = fetched.responses[0].partitions[0]
     assert (data.error_code, data.current_leader.leader_id, data.current_leader.leader_epoch) == (6, 2, 1)
     assert [n.node_id for n in fetched.node_endpoints] == [2]
-    stale = await lab[2].fetched(0, epoch=0)
+    stale = await harness[2].fetched(0, epoch=0)
     assert (stale.error_code, stale.current_leader.leader_id) == (errors.FENCED_LEADER_EPOCH, 2)
 
 
 @pytest.mark.settings("leader.replication.throttled.replicas", of="topic")
 @pytest.mark.settings("leader.replication.throttled.rate", of="broker-quota")
-async def test_throttled_replicas_catch_up_slowly(lab: Lab) -> None:
+async def test_throttled_replicas_catch_up_slowly(harness: ReplicationHarness) -> None:
     from klamm.kproto.formats.metadata_records import ConfigRecord
 
-    await lab.start(2)
-    lab.create([1, 2])
-    await lab[2].stop()
-    lab.change(isr=[1])
+    await harness.start(2)
+    harness.create([1, 2])
+    await harness[2].stop()
+    harness.change(isr=[1])
     for _ in range(5):
-        await lab[1].produced(batch(1, 10_000))
-    lab.publish(
+        await harness[1].produced(batch(1, 10_000))
+    harness.publish(
         ConfigRecord(resource_type=4, resource_name="1", name="leader.replication.throttled.rate", value="100"),
         ConfigRecord(resource_type=2, resource_name="t", name="leader.replication.throttled.replicas", value="0:1,0:2"),
         ConfigRecord(resource_type=2, resource_name="t", name="max.message.bytes", value="100000"),
     )
-    lab[1].replicas.leader_quota.record(100_000)
-    await lab.start_broker(lab[2])
-    await eventually(lambda: lab[1].replicas.by_id(TOPIC_ID, 0).followers)
-    assert lab[2].log().log_end_offset == 0
-    lab.publish(ConfigRecord(resource_type=4, resource_name="1", name="leader.replication.throttled.rate", value=None))
-    await eventually(lambda: lab[2].log().log_end_offset == 5)
+    harness[1].replicas.leader_quota.record(100_000)
+    await harness.start_broker(harness[2])
+    await eventually(lambda: harness[1].replicas.by_id(TOPIC_ID, 0).followers)
+    assert harness[2].log().log_end_offset == 0
+    harness.publish(
+        ConfigRecord(resource_type=4, resource_name="1", name="leader.replication.throttled.rate", value=None)
+    )
+    await eventually(lambda: harness[2].log().log_end_offset == 5)
 
 
 @pytest.mark.settings("follower.replication.throttled.replicas", of="topic")
 @pytest.mark.settings("follower.replication.throttled.rate", of="broker-quota")
-async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_throttled_follower_catches_up_slowly(
+    harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     from klamm.kproto.formats.metadata_records import ConfigRecord
 
     rate = "follower.replication.throttled.rate"
-    await lab.start(2, replica_fetch_max_bytes="12000")
-    lab.create([1, 2])
-    await lab[2].stop()
-    lab.change(isr=[1])
+    await harness.start(2, replica_fetch_max_bytes="12000")
+    harness.create([1, 2])
+    await harness[2].stop()
+    harness.change(isr=[1])
     for _ in range(5):
-        await lab[1].produced(batch(1, 10_000))
-    lab.publish(
+        await harness[1].produced(batch(1, 10_000))
+    harness.publish(
         ConfigRecord(resource_type=4, resource_name="", name=rate, value="100"),
         ConfigRecord(
             resource_type=2, resource_name="t", name="follower.replication.throttled.replicas", value="0:2,1:1"
         ),
     )
-    await lab.start_broker(lab[2])
-    await eventually(lambda: lab[2].log().log_end_offset == 1)
+    await harness.start_broker(harness[2])
+    await eventually(lambda: harness[2].log().log_end_offset == 1)
     usual, times = ReplicationQuota.is_exceeded, [0]
 
     def counted(quota: ReplicationQuota) -> bool:
@@ -582,14 +592,14 @@ async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pyt
 
     monkeypatch.setattr(ReplicationQuota, "is_exceeded", counted)
     await eventually(lambda: times[0] >= 4)
-    assert lab[2].log().log_end_offset == 1
-    lab.publish(ConfigRecord(resource_type=4, resource_name="2", name=rate, value="100000000"))
-    await eventually(lambda: lab[2].log().log_end_offset == 5)
-    await eventually(lambda: lab.partition().isr == (1, 2))
+    assert harness[2].log().log_end_offset == 1
+    harness.publish(ConfigRecord(resource_type=4, resource_name="2", name=rate, value="100000000"))
+    await eventually(lambda: harness[2].log().log_end_offset == 5)
+    await eventually(lambda: harness.partition().isr == (1, 2))
 
 
 @pytest.mark.settings("num.replica.fetchers")
-async def test_the_number_of_fetchers_changes(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_number_of_fetchers_changes(harness: ReplicationHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     from klamm.kproto.formats.metadata_records import ConfigRecord
     from klamm.server.fetching import follower_fetch
 
@@ -601,23 +611,23 @@ async def test_the_number_of_fetchers_changes(lab: Lab, monkeypatch: pytest.Monk
         return serve(broker, context, request)
 
     monkeypatch.setattr(follower_fetch, "serve", noted)
-    await lab.start(2)
-    lab.create([1, 2], partitions=6)
-    await lab[1].produced(batch(1), index=5)
+    await harness.start(2)
+    harness.create([1, 2], partitions=6)
+    await harness[1].produced(batch(1), index=5)
     assert set(fetchers) == {"broker-2-fetcher-0"}
     for count in (3, 2):
-        lab.publish(ConfigRecord(resource_type=4, resource_name="", name="num.replica.fetchers", value=str(count)))
+        harness.publish(ConfigRecord(resource_type=4, resource_name="", name="num.replica.fetchers", value=str(count)))
         for index in range(6):
-            assert (await lab[1].produced(batch(1), index=index)).error_code == errors.NONE
+            assert (await harness[1].produced(batch(1), index=index)).error_code == errors.NONE
         # Requests of the previous fetchers may still be in flight.
         await eventually(lambda count=count: set(fetchers[-6:]) == {f"broker-2-fetcher-{n}" for n in range(count)})
-    assert [lab[2].log(index).log_end_offset for index in range(6)] == [2, 2, 2, 2, 2, 3]
+    assert [harness[2].log(index).log_end_offset for index in range(6)] == [2, 2, 2, 2, 2, 3]
 
 
-async def test_a_broker_without_metadata_does_not_deny_topics(lab: Lab) -> None:
+async def test_a_broker_without_metadata_does_not_deny_topics(harness: ReplicationHarness) -> None:
     """Clients still use it as the leader from before its restart, and must look for the new leader."""
-    await lab.start(1)
-    broker = lab[1]
+    await harness.start(1)
+    broker = harness[1]
     starting = Replicas(1, broker.log_dirs, broker.broker.settings)
     for look in (lambda: starting.get(TOPIC, 0), lambda: starting.by_id(TOPIC_ID, 0)):
         with pytest.raises(KafkaError) as refused:

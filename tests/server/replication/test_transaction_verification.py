@@ -19,7 +19,7 @@ from klamm.runtime.runtime import Runtime
 from klamm.server.handlers import produce
 from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.server.replication.transaction_verification import RetryLimits, TransactionVerification
-from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab, Produced
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, Produced, ReplicationHarness
 
 ABORTABLE, ADDS = 11, 12
 """The Produce versions since which clients know TRANSACTION_ABORTABLE, and since which the broker adds partitions."""
@@ -45,33 +45,38 @@ class Coordinator:
 
 
 @pytest.fixture
-async def lab() -> AsyncIterator[Lab]:
-    lab = Lab()
-    yield lab
-    await lab.stop()
+async def harness() -> AsyncIterator[ReplicationHarness]:
+    harness = ReplicationHarness()
+    yield harness
+    await harness.stop()
 
 
-async def started(lab: Lab, **settings: str) -> Coordinator:
+async def started(harness: ReplicationHarness, **settings: str) -> Coordinator:
     """Start one broker whose coordinator requests the test answers."""
-    await lab.start(1, **settings)
-    lab.create([1])
+    await harness.start(1, **settings)
+    harness.create([1])
     coordinator = Coordinator()
-    broker = lab[1].broker
+    broker = harness[1].broker
     broker.verification = TransactionVerification(
         broker.replicas,
         coordinator,  # type: ignore[arg-type]
         broker.settings,
-        Runtime(lab.clock),
+        Runtime(harness.clock),
         RetryLimits(
-            lab[1].config.int("add.partitions.to.txn.retry.backoff.ms"),
-            lab[1].config.int("add.partitions.to.txn.retry.backoff.max.ms"),
+            harness[1].config.int("add.partitions.to.txn.retry.backoff.ms"),
+            harness[1].config.int("add.partitions.to.txn.retry.backoff.max.ms"),
         ),
     )
     return coordinator
 
 
 def send(
-    lab: Lab, value: bytes = b"v", producer: int = 5, sequence: int = 0, epoch: int = 0, version: int = ABORTABLE
+    harness: ReplicationHarness,
+    value: bytes = b"v",
+    producer: int = 5,
+    sequence: int = 0,
+    epoch: int = 0,
+    version: int = ABORTABLE,
 ) -> asyncio.Future[Produced]:
     """Produce one transactional record from a buffer that is overwritten at once."""
     data = bytearray(
@@ -87,8 +92,8 @@ def send(
     rows = [row.PartitionProduceData(index=0, records=memoryview(data))]
     request = ProduceRequest(transactional_id="x", acks=-1, timeout_ms=5000)
     request.topic_data = [row(name=TOPIC, topic_id=TOPIC_ID, partition_data=rows)]
-    answer: Any = produce.handle(lab[1].broker, lab[1].context(apis.PRODUCE, version), request)
-    lab[1].replicas.read_done()
+    answer: Any = produce.handle(harness[1].broker, harness[1].context(apis.PRODUCE, version), request)
+    harness[1].replicas.read_done()
     if not isinstance(answer, Reply):
         answer, response = Reply(), answer
         answer.resolve(response)
@@ -97,21 +102,21 @@ def send(
     return future
 
 
-def end(lab: Lab, producer: int = 5, epoch: int = 0) -> None:
+def end(harness: ReplicationHarness, producer: int = 5, epoch: int = 0) -> None:
     marker = memoryview(bytearray(end_of_transaction(producer, epoch, 0, True, 0)))
-    lab[1].replicas.get(TOPIC, 0).append(marker, 0, origin=validation.COORDINATOR)
+    harness[1].replicas.get(TOPIC, 0).append(marker, 0, origin=validation.COORDINATOR)
 
 
-def values(lab: Lab) -> list[bytes | None]:
+def values(harness: ReplicationHarness) -> list[bytes | None]:
     """Return all values in the log."""
-    data = lab[1].log().read(0, 1 << 20, copied=True).data
+    data = harness[1].log().read(0, 1 << 20, copied=True).data
     return [r.value for b in records.batches(data) if not b.is_control for r in records.iter_records(b)]
 
 
-async def test_batches_of_a_producer_wait_in_order_and_others_do_not(lab: Lab) -> None:
-    coordinator = await started(lab)
-    waiting = [send(lab, b"%d" % n, sequence=n) for n in range(3)]
-    assert (await lab[1].produced()).base_offset == 0
+async def test_batches_of_a_producer_wait_in_order_and_others_do_not(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    waiting = [send(harness, b"%d" % n, sequence=n) for n in range(3)]
+    assert (await harness[1].produced()).base_offset == 0
     await asyncio.sleep(0)
     assert not any(result.done() for result in waiting)
     assert [asked[:2] for asked in coordinator.asked] == [
@@ -119,10 +124,10 @@ async def test_batches_of_a_producer_wait_in_order_and_others_do_not(lab: Lab) -
     ]
     coordinator.respond()
     assert [(await result).base_offset for result in waiting] == [1, 2, 3]
-    assert (await send(lab, b"3", sequence=3)).base_offset == 4, "the transaction is open"
-    assert values(lab)[1:] == [b"0", b"1", b"2", b"3"]
-    end(lab)
-    await_next = send(lab, sequence=4)
+    assert (await send(harness, b"3", sequence=3)).base_offset == 4, "the transaction is open"
+    assert values(harness)[1:] == [b"0", b"1", b"2", b"3"]
+    end(harness)
+    await_next = send(harness, sequence=4)
     assert len(coordinator.asked) == 1, "the next transaction"
     coordinator.respond()
     assert (await await_next).error_code == errors.NONE
@@ -140,22 +145,24 @@ async def test_batches_of_a_producer_wait_in_order_and_others_do_not(lab: Lab) -
         (ADDS, errors.NOT_COORDINATOR, errors.NOT_ENOUGH_REPLICAS, True),
     ],
 )
-async def test_errors_of_the_coordinator(lab: Lab, version: int, code: int, expected: int, has_message: bool) -> None:
-    coordinator = await started(lab)
-    first, second = send(lab, version=version), send(lab, sequence=1, version=version)
+async def test_errors_of_the_coordinator(
+    harness: ReplicationHarness, version: int, code: int, expected: int, has_message: bool
+) -> None:
+    coordinator = await started(harness)
+    first, second = send(harness, version=version), send(harness, sequence=1, version=version)
     coordinator.respond(code)
     for result in (await first, await second):
         assert (result.error_code, result.base_offset, result.log_start_offset) == (expected, -1, -1)
         assert (result.error_message is not None) is has_message
-    assert values(lab) == [] and not coordinator.asked
+    assert values(harness) == [] and not coordinator.asked
 
 
 @pytest.mark.settings("add.partitions.to.txn.retry.backoff.max.ms", "add.partitions.to.txn.retry.backoff.ms")
-async def test_a_batch_waits_for_the_end_of_the_transaction_before(lab: Lab) -> None:
+async def test_a_batch_waits_for_the_end_of_the_transaction_before(harness: ReplicationHarness) -> None:
     """With version 2 a producer begins the next transaction while the markers of the last one are written."""
     settings = {"add_partitions_to_txn_retry_backoff_ms": "1", "add_partitions_to_txn_retry_backoff_max_ms": "60000"}
-    coordinator = await started(lab, **settings)
-    waiting = send(lab, version=ADDS)
+    coordinator = await started(harness, **settings)
+    waiting = send(harness, version=ADDS)
     for _ in range(3):
         await eventually(lambda: bool(coordinator.asked), lambda: "the coordinator is not asked again")
         coordinator.respond(errors.CONCURRENT_TRANSACTIONS)
@@ -164,82 +171,82 @@ async def test_a_batch_waits_for_the_end_of_the_transaction_before(lab: Lab) -> 
     assert (await waiting).error_code == errors.NONE
 
 
-async def test_a_batch_does_not_wait_for_ever(lab: Lab) -> None:
-    coordinator = await started(lab, add_partitions_to_txn_retry_backoff_max_ms="0")
-    waiting = send(lab, version=ADDS)
+async def test_a_batch_does_not_wait_for_ever(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness, add_partitions_to_txn_retry_backoff_max_ms="0")
+    waiting = send(harness, version=ADDS)
     coordinator.respond(errors.CONCURRENT_TRANSACTIONS)
     assert (await waiting).error_code == errors.CONCURRENT_TRANSACTIONS
 
 
 @pytest.mark.settings("transaction.partition.verification.enable")
-async def test_without_verification_nothing_is_asked(lab: Lab) -> None:
-    coordinator = await started(lab, transaction_partition_verification_enable="false")
-    assert (await send(lab)).error_code == errors.NONE
+async def test_without_verification_nothing_is_asked(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness, transaction_partition_verification_enable="false")
+    assert (await send(harness)).error_code == errors.NONE
     assert not coordinator.asked
-    adding = send(lab, producer=6, version=ADDS)
+    adding = send(harness, producer=6, version=ADDS)
     assert [asked[1] for asked in coordinator.asked] == [TransactionOperation.ADD], "the client relies on it"
     coordinator.respond()
     assert (await adding).error_code == errors.NONE
 
 
-async def test_a_confirmation_after_the_marker_opens_no_transaction(lab: Lab) -> None:
-    coordinator = await started(lab)
-    waiting = send(lab)
-    end(lab)
+async def test_a_confirmation_after_the_marker_opens_no_transaction(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    waiting = send(harness)
+    end(harness)
     coordinator.respond()
     assert (await waiting).error_code == errors.INVALID_TXN_STATE
 
 
-async def test_the_marker_of_the_transaction_before_does_not_end_the_verification(lab: Lab) -> None:
+async def test_the_marker_of_the_transaction_before_does_not_end_the_verification(harness: ReplicationHarness) -> None:
     """With version 2 the marker raises the epoch to that of the next transaction, whose first batch may wait for it."""
-    coordinator = await started(lab)
-    first = send(lab, b"first", version=ADDS)
+    coordinator = await started(harness)
+    first = send(harness, b"first", version=ADDS)
     coordinator.respond()
     assert (await first).error_code == errors.NONE
-    second = send(lab, b"second", epoch=1, version=ADDS)
-    end(lab, epoch=1)
+    second = send(harness, b"second", epoch=1, version=ADDS)
+    end(harness, epoch=1)
     coordinator.respond()
     assert (await second).error_code == errors.NONE
-    late = send(lab, b"late", epoch=1, sequence=1, version=ADDS)
-    end(lab, epoch=2)
+    late = send(harness, b"late", epoch=1, sequence=1, version=ADDS)
+    end(harness, epoch=2)
     assert (await late).error_code == errors.NONE, "its transaction was open"
-    too_late = send(lab, b"too late", epoch=1, sequence=2, version=ADDS)
+    too_late = send(harness, b"too late", epoch=1, sequence=2, version=ADDS)
     coordinator.respond()
     assert (await too_late).error_code == errors.INVALID_PRODUCER_EPOCH
-    assert values(lab) == [b"first", b"second", b"late"]
+    assert values(harness) == [b"first", b"second", b"late"]
 
 
-async def test_the_leader_changes_while_a_batch_waits(lab: Lab) -> None:
-    coordinator = await started(lab)
-    waiting = send(lab)
-    lab.change(leader=2, replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2)
+async def test_the_leader_changes_while_a_batch_waits(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    waiting = send(harness)
+    harness.change(leader=2, replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2)
     coordinator.respond()
     assert (await waiting).error_code == errors.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_each_epoch_is_confirmed_on_its_own(lab: Lab) -> None:
-    coordinator = await started(lab)
-    old, new = send(lab, b"old"), send(lab, b"new", epoch=1)
+async def test_each_epoch_is_confirmed_on_its_own(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    old, new = send(harness, b"old"), send(harness, b"new", epoch=1)
     coordinator.respond(errors.INVALID_PRODUCER_EPOCH)
     assert (await old).error_code == errors.INVALID_PRODUCER_EPOCH
     assert [asked[0][1] for asked in coordinator.asked] == [(5, 1)]
     coordinator.respond()
     assert (await new).error_code == errors.NONE
-    late = send(lab, b"late", epoch=0, sequence=1)
+    late = send(harness, b"late", epoch=0, sequence=1)
     coordinator.respond()
     assert (await late).error_code == errors.INVALID_PRODUCER_EPOCH
-    assert values(lab) == [b"new"]
+    assert values(harness) == [b"new"]
 
 
-async def test_a_producer_of_version_2_begins_with_sequence_0(lab: Lab) -> None:
-    coordinator = await started(lab)
-    waiting = send(lab, sequence=1, version=ADDS)
+async def test_a_producer_of_version_2_begins_with_sequence_0(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    waiting = send(harness, sequence=1, version=ADDS)
     coordinator.respond()
     assert (await waiting).error_code == errors.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
-async def test_a_request_has_one_transactional_producer(lab: Lab) -> None:
-    coordinator = await started(lab)
+async def test_a_request_has_one_transactional_producer(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
     row = ProduceRequest.TopicProduceData
     rows = []
     for index in range(2):
@@ -248,6 +255,6 @@ async def test_a_request_has_one_transactional_producer(lab: Lab) -> None:
         rows.append(row.PartitionProduceData(index=index, records=memoryview(bytearray(data))))
     request = ProduceRequest(transactional_id="x", acks=-1, timeout_ms=5000)
     request.topic_data = [row(name=TOPIC, partition_data=rows)]
-    answer: Any = produce.handle(lab[1].broker, lab[1].context(apis.PRODUCE, ABORTABLE), request)
+    answer: Any = produce.handle(harness[1].broker, harness[1].context(apis.PRODUCE, ABORTABLE), request)
     codes = [result.error_code for result in answer.responses[0].partition_responses]
     assert codes == [errors.INVALID_PRODUCER_ID_MAPPING] * 2 and not coordinator.asked

@@ -7,53 +7,53 @@ import random
 import pytest
 
 from klamm.server.shares.delivery import ACCEPT, RELEASE
-from tests.server.shares.share_lab import LOCK_MS, ShareLab, batch, batches, marker, transactional
+from tests.server.shares.share_harness import LOCK_MS, ShareHarness, batch, batches, marker, transactional
 
 
 def test_a_gap_at_the_start_takes_no_locks() -> None:
-    lab = ShareLab(batches(3000, 30, each=100))
-    assert lab.member("a").fetch(max_records=100) == [(3000, 3099, 1)]
-    assert lab.member("b").fetch(max_records=100) == [(3100, 3199, 1)]
+    harness = ShareHarness(batches(3000, 30, each=100))
+    assert harness.member("a").fetch(max_records=100) == [(3000, 3099, 1)]
+    assert harness.member("b").fetch(max_records=100) == [(3100, 3199, 1)]
 
 
 def test_a_new_leader_skips_the_gaps_of_the_stored_state() -> None:
-    lab = ShareLab([*batches(0, 1), *batches(3000, 3)])
-    a, b = lab.member("a"), lab.member("b")
+    harness = ShareHarness([*batches(0, 1), *batches(3000, 3)])
+    a, b = harness.member("a"), harness.member("b")
     assert a.fetch(max_records=10) == [(0, 9, 1)]
     assert a.fetch(max_records=10) == [(3000, 3009, 1)]
     a.acknowledge([(3000, 3009)])
-    lab.elect()
+    harness.elect()
     assert b.drain(max_records=10) == [*range(10), *range(3010, 3030)]
 
 
 @pytest.mark.parametrize("is_released", [True, False])
 def test_available_records_that_are_compacted_away(is_released: bool) -> None:
-    lab = ShareLab(batches(0, 60))
-    a = lab.member()
+    harness = ShareHarness(batches(0, 60))
+    a = harness.member()
     assert a.fetch() == [(0, 499, 1)]
     if is_released:
         a.acknowledge([(0, 499)], RELEASE)
     else:
-        lab.clock.advance(LOCK_MS)
-    lab.leader.compact(batches(590, 2))
+        harness.clock.advance(LOCK_MS)
+    harness.leader.compact(batches(590, 2))
     assert a.fetch() == [(590, 609, 1)]
 
 
 def test_a_gap_after_the_first_batch_is_acquired_up_to_the_limit() -> None:
     """Clients keep a state for each acquired offset, so a long gap is not given to them as a whole."""
-    lab = ShareLab([*batches(0, 1), *batches(5_000_000, 1)])
-    a = lab.member()
+    harness = ShareHarness([*batches(0, 1), *batches(5_000_000, 1)])
+    a = harness.member()
     assert a.fetch() == [(0, 499, 1)]
     a.acknowledge([(0, 499)])
     assert a.fetch() == [(5_000_000, 5_000_009, 1)]
 
 
 def test_records_that_the_state_leaves_out_are_acquired_like_new_ones() -> None:
-    lab = ShareLab(batches(0, 20))
-    a = lab.member()
+    harness = ShareHarness(batches(0, 20))
+    a = harness.member()
     assert a.fetch(max_records=110) == [(0, 109, 1)]
     a.acknowledge([(100, 109)])
-    lab.elect()
+    harness.elect()
     assert a.fetch(max_records=35, batch_size=20) == [(0, 19, 1), (20, 39, 1)]
     assert a.fetch(max_records=5, share_acquire_mode=1) == [(40, 44, 1)]
     assert a.fetch(max_records=70) == [(45, 49, 1), (50, 99, 1), (110, 129, 1)]
@@ -62,18 +62,18 @@ def test_records_that_the_state_leaves_out_are_acquired_like_new_ones() -> None:
 def test_a_long_aborted_transaction_takes_several_fetches() -> None:
     """A single fetch would block the event loop. Each returns without waiting, so the member asks again immediately."""
     aborted = [transactional(range(at, at + 10), 7) for at in range(0, 1000, 10)]
-    lab = ShareLab([*aborted, marker(1000, 7, commit=False), batch([1001])], isolation_level=1)
-    a = lab.member()
+    harness = ShareHarness([*aborted, marker(1000, 7, commit=False), batch([1001])], isolation_level=1)
+    a = harness.member()
     assert a.begin_fetch(max_records=100, max_wait_ms=500) == [{}]
     assert a.fetch(max_records=100) == [(1000, 1001, 1)]
 
 
 def test_a_fetch_waits_after_aborted_records() -> None:
     data = [transactional(range(10), 7), transactional(range(10, 20), 8), marker(20, 7, commit=False)]
-    lab = ShareLab(data, isolation_level=1)
-    found = lab.member().begin_fetch(max_wait_ms=500)
+    harness = ShareHarness(data, isolation_level=1)
+    found = harness.member().begin_fetch(max_wait_ms=500)
     assert found == []
-    lab.leader.append([marker(21, 8, commit=True)])
+    harness.leader.append([marker(21, 8, commit=True)])
     assert found[0][0].acquired == [(10, 21, 1)]
 
 
@@ -125,8 +125,8 @@ class Compacted:
 def test_every_record_arrives_wherever_the_gaps_are(seed: int) -> None:
     chance = random.Random(seed)
     log = Compacted(chance)
-    lab = ShareLab(log.batches(), isolation_level=1, partition_max_record_locks=100, delivery_count_limit=1000)
-    members = {lab.member(name): list[tuple[int, int, int]]() for name in "abc"}
+    harness = ShareHarness(log.batches(), isolation_level=1, partition_max_record_locks=100, delivery_count_limit=1000)
+    members = {harness.member(name): list[tuple[int, int, int]]() for name in "abc"}
     arrived: dict[str, set[int]] = {name: set() for name in "abc"}
     accepted: list[int] = []
     log_start = 0
@@ -144,34 +144,34 @@ def test_every_record_arrives_wherever_the_gaps_are(seed: int) -> None:
             members[member], arrived[member.name] = [], set()
         elif event < 0.9:
             log.lose()
-            lab.leader.compact(log.batches())
+            harness.leader.compact(log.batches())
             log_start += chance.choice([0, 0, 25])
-            lab.leader.log.increment_log_start_offset(log_start)
+            harness.leader.log.increment_log_start_offset(log_start)
         else:
-            chance.choice([lab.elect, lambda: lab.clock.advance(LOCK_MS)])()
+            chance.choice([harness.elect, lambda: harness.clock.advance(LOCK_MS)])()
             for other in members:
                 members[other], arrived[other.name] = [], set()
-    lab.clock.advance(LOCK_MS)
-    accepted += lab.member().drain()
+    harness.clock.advance(LOCK_MS)
+    accepted += harness.member().drain()
     assert len(accepted) == len(set(accepted))
     assert not log.aborted.intersection(accepted)
     assert {offset for offset in log.kept - log.aborted if offset >= log_start} <= set(accepted)
 
 
 def test_a_fetch_waits_at_a_gap_before_an_open_transaction() -> None:
-    lab = ShareLab([*batches(0, 1), transactional(range(50, 60), 7)], isolation_level=1)
-    a = lab.member()
+    harness = ShareHarness([*batches(0, 1), transactional(range(50, 60), 7)], isolation_level=1)
+    a = harness.member()
     assert a.drain() == list(range(10))
     found = a.begin_fetch(max_wait_ms=500)
     assert found == []
-    lab.leader.append([marker(60, 7, commit=True)])
+    harness.leader.append([marker(60, 7, commit=True)])
     assert found[0][0].acquired == [(50, 60, 1)]
 
 
 def test_a_fetch_ends_with_its_segment() -> None:
-    lab = ShareLab(batches(0, 1))
-    lab.leader.log.roll()
-    lab.leader.append(batches(10, 1))
-    a = lab.member()
+    harness = ShareHarness(batches(0, 1))
+    harness.leader.log.roll()
+    harness.leader.append(batches(10, 1))
+    a = harness.member()
     assert a.begin_fetch(min_bytes=1 << 20, max_wait_ms=500)[0][0].acquired == [(0, 9, 1)]
     assert a.fetch() == [(10, 19, 1)]

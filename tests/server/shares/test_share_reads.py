@@ -10,7 +10,7 @@ import pytest
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.shares.delivery import RELEASE
 from tests.counting import bytecodes
-from tests.server.shares.share_lab import ShareLab, batch, batches, marker, transactional
+from tests.server.shares.share_harness import ShareHarness, batch, batches, marker, transactional
 
 
 def half_aborted(count: int) -> list[bytes]:
@@ -32,8 +32,8 @@ def test_a_backlog_costs_linear_work(has_transactions: bool, monkeypatch: pytest
 
     def work(count: int) -> tuple[int, int]:
         """Return the bytecodes executed and the bytes read to fetch `count` batches."""
-        lab = ShareLab(half_aborted(count) if has_transactions else batches(0, count), isolation_level=1)
-        member, acquired = lab.member(), []
+        harness = ShareHarness(half_aborted(count) if has_transactions else batches(0, count), isolation_level=1)
+        member, acquired = harness.member(), []
 
         def drain() -> None:
             while results := member.begin_fetch(max_records=200)[0]:
@@ -42,8 +42,8 @@ def test_a_backlog_costs_linear_work(has_transactions: bool, monkeypatch: pytest
 
         sizes.clear()
         steps = bytecodes(drain)
-        assert acquired[-1][1] == lab.leader.log.log_end_offset - 1
-        assert sum(sizes) < 2 * lab.leader.log.size_bytes
+        assert acquired[-1][1] == harness.leader.log.log_end_offset - 1
+        assert sum(sizes) < 2 * harness.leader.log.size_bytes
         return steps, sum(sizes)
 
     monkeypatch.setattr(PartitionLog, "read", counted)
@@ -53,13 +53,13 @@ def test_a_backlog_costs_linear_work(has_transactions: bool, monkeypatch: pytest
 
 
 def test_large_batches_are_read_up_to_max_records() -> None:
-    lab = ShareLab([batch([0]), *batches(1, 6, each=50, size=1000)])
-    assert lab.member().fetch(max_records=200) == [(0, 200, 1)]
+    harness = ShareHarness([batch([0]), *batches(1, 6, each=50, size=1000)])
+    assert harness.member().fetch(max_records=200) == [(0, 200, 1)]
 
 
 def test_new_records_follow_released_ones() -> None:
-    lab = ShareLab(batches(0, 100, size=1000))
-    a, b = lab.member("a"), lab.member("b")
+    harness = ShareHarness(batches(0, 100, size=1000))
+    a, b = harness.member("a"), harness.member("b")
     assert a.fetch(max_records=300, batch_size=100) == [(0, 99, 1), (100, 199, 1), (200, 299, 1)]
     a.acknowledge([(0, 99)], RELEASE)
     assert b.fetch(max_records=150) == [(0, 99, 2), (300, 349, 1)]
@@ -69,12 +69,12 @@ def test_new_records_follow_released_ones() -> None:
 
 def test_max_bytes_is_for_all_partitions() -> None:
     size = len(batch(range(10)))
-    lab = ShareLab(batches(0, 2), batches(0, 9), batches(0, 9))
+    harness = ShareHarness(batches(0, 2), batches(0, 9), batches(0, 9))
 
     def fetch(max_bytes: int) -> dict[int, Any]:
         return {index: found.acquired for index, found in member.begin_fetch(max_bytes=max_bytes)[0].items()}
 
-    member = lab.member()
+    member = harness.member()
     assert fetch(3 * size) == {0: [(0, 19, 1)], 1: [(0, 9, 1)]}
     assert fetch(2 * size - 1) == {2: [(0, 9, 1)]}
     assert fetch(1) == {1: [(10, 19, 1)]}
@@ -82,20 +82,20 @@ def test_max_bytes_is_for_all_partitions() -> None:
 
 def test_min_bytes_counts_the_logs_and_not_the_acquired_records() -> None:
     size = len(batch(range(10)))
-    lab = ShareLab(batches(0, 3), batches(0, 1))
-    found = lab.member().begin_fetch(min_bytes=5 * size, max_records=10, max_wait_ms=500)
+    harness = ShareHarness(batches(0, 3), batches(0, 1))
+    found = harness.member().begin_fetch(min_bytes=5 * size, max_records=10, max_wait_ms=500)
     assert found == []
-    lab.leaders[1].append(batches(10, 1))
+    harness.leaders[1].append(batches(10, 1))
     assert {index: one.acquired for index, one in found[0].items()} == {0: [(0, 9, 1)]}
-    assert lab.member("b").begin_fetch(min_bytes=4 * size + 1, max_wait_ms=500) == []
+    assert harness.member("b").begin_fetch(min_bytes=4 * size + 1, max_wait_ms=500) == []
 
 
 @pytest.mark.parametrize("others", range(4))
 @pytest.mark.parametrize("count", [2, 3, 4])
 def test_partitions_take_turns(count: int, others: int) -> None:
     """`others` is the number of requests between two fetches, which also advance the session epoch."""
-    lab = ShareLab([], *[batches(0, 20) for _ in range(count)])
-    member, served = lab.member(), Counter[int]()
+    harness = ShareHarness([], *[batches(0, 20) for _ in range(count)])
+    member, served = harness.member(), Counter[int]()
     for _ in range(3 * count):
         served.update(list(member.begin_fetch(max_records=10)[0]))
         member.session.epoch += 1 + others

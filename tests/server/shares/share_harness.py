@@ -81,7 +81,7 @@ class Leader:
         return reply
 
 
-class ShareLab:
+class ShareHarness:
     """One group that reads a partition for each list of batches."""
 
     def __init__(self, *logs: Iterable[bytes], **settings: Any) -> None:
@@ -112,10 +112,10 @@ class ShareLab:
 class Reader:
     """A member with a share session."""
 
-    def __init__(self, lab: ShareLab, name: str) -> None:
-        self.lab, self.name = lab, name
+    def __init__(self, harness: ShareHarness, name: str) -> None:
+        self.harness, self.name = harness, name
         self.session = ShareSession(Member("g", name), ConnectionKey("CLIENTS", 1))
-        self.session.partitions = {(TOPIC_ID, leader.index): False for leader in lab.leaders}
+        self.session.partitions = {(TOPIC_ID, leader.index): False for leader in harness.leaders}
 
     def begin_fetch(self, **values: Any) -> list[dict[int, Any]]:
         """Start a fetch, and return a list that will receive the results by partition."""
@@ -128,7 +128,7 @@ class Reader:
         def done(results: Any) -> None:
             found.append({key[1]: result for key, result in results.items()})
 
-        WaitingShareFetch(self.lab, self.session, request, 1 << 30, self.lab.clock, done)  # type: ignore[arg-type]
+        WaitingShareFetch(self.harness, self.session, request, 1 << 30, self.harness.clock, done)  # type: ignore[arg-type]
         return found
 
     def fetch(self, **values: Any) -> list[tuple[int, int, int]]:
@@ -141,7 +141,7 @@ class Reader:
 
     def acknowledge(self, ranges: Iterable[tuple[int, ...]], kind: int = ACCEPT, partition: int = 0) -> None:
         rows = [Acknowledgement(first, last, kind) for first, last, *_ in ranges]
-        assert self.lab.partitions[partition].acknowledge(self.name, rows).result() == 0
+        assert self.harness.partitions[partition].acknowledge(self.name, rows).result() == 0
 
     def drain(self, **values: Any) -> list[int]:
         """Accept all that can be fetched. Returns the offsets of the records."""

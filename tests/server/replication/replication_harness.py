@@ -1,6 +1,7 @@
 """Brokers in one event loop that replicate over real connections, with a fake controller.
 
-There is no quorum and no metadata log. Tests publish metadata records directly, and `Lab` answers AlterPartition.
+There is no quorum and no metadata log. Tests publish metadata records directly, and `ReplicationHarness` answers
+AlterPartition.
 """
 
 from __future__ import annotations
@@ -63,8 +64,8 @@ def batch(count: int = 1, size: int = 20, first: int = 0) -> bytes:
 class LabBroker:
     """One broker with logs, replicas and a listener. Its disk survives `stop` and `start`."""
 
-    def __init__(self, lab: Lab, node_id: int, rack: str | None, settings: dict[str, str]) -> None:
-        self.lab, self.node_id, self.rack = lab, node_id, rack
+    def __init__(self, harness: ReplicationHarness, node_id: int, rack: str | None, settings: dict[str, str]) -> None:
+        self.harness, self.node_id, self.rack = harness, node_id, rack
         self.disk = MemoryDisk()
         overrides = {"node.id": str(node_id), "listeners": "PLAINTEXT://127.0.0.1:0", **SETTINGS, **settings}
         self.config = BrokerConfig.load(profile="test", overrides=overrides)
@@ -77,7 +78,7 @@ class LabBroker:
         self.is_up = False
 
     async def start(self) -> None:
-        lab, clock = self.lab, self.lab.clock
+        harness, clock = self.harness, self.harness.clock
         entropy = SeededEntropy(self.node_id)
         runtime = Runtime(clock, new_io=lambda *_: InlineIo())
         self.log_dirs = LogDirs(
@@ -87,7 +88,7 @@ class LabBroker:
             self.log_dirs.format("cluster", self.node_id)
         self.log_dirs.load(assigned_directory=self._belongs)
         settings = Settings(self.config, self.node_id)
-        ports = ReplicationDependencies(Channels(TcpNetwork(), clock), lab, lambda: self.epoch)
+        ports = ReplicationDependencies(Channels(TcpNetwork(), clock), harness, lambda: self.epoch)
         self.replicas = Replicas(self.node_id, self.log_dirs, settings, ports)
         self.replicas.report_directory = self._assign
         broker = self.broker = Broker()
@@ -116,12 +117,12 @@ class LabBroker:
         )
         self.port = await self.listener.start("127.0.0.1", self.port)
         self.epoch += 100
-        self.image = lab.image
-        self.replicas.start(lab.image)
+        self.image = harness.image
+        self.replicas.start(harness.image)
         self.is_up = True
 
     def _belongs(self, topic: str, index: int, topic_id: bytes | None) -> bytes | None:
-        found = self.lab.image.topics.partition(topic_id or TOPIC_ID, index)
+        found = self.harness.image.topics.partition(topic_id or TOPIC_ID, index)
         return None if found is None or self.node_id not in found.replicas else found.directory(self.node_id)
 
     async def stop(self, *, is_clean: bool = True) -> None:
@@ -136,7 +137,7 @@ class LabBroker:
 
     def _assign(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
         """Simulate AssignReplicasToDirs in a later event loop iteration."""
-        asyncio.get_running_loop().call_soon(self.lab.assign, self.node_id, index, directory_id)
+        asyncio.get_running_loop().call_soon(self.harness.assign, self.node_id, index, directory_id)
 
     def log(self, index: int = 0) -> PartitionLog:
         found = self.log_dirs.get(TOPIC, index)
@@ -195,7 +196,7 @@ def _future(answer: Any) -> asyncio.Future[Any]:
     return future
 
 
-class Lab:
+class ReplicationHarness:
     """Brokers 1 to n and their metadata. Also their `ControllerClient`, which accepts all requests."""
 
     def __init__(self) -> None:
