@@ -195,8 +195,8 @@ def test_only_a_partition_log_assigns_its_fields() -> None:
     fields = log_fields()
     trees = {name_of(path): ast.parse(path.read_text(encoding="utf-8")) for path in SOURCES}
     names = names_of_logs(list(trees.values()))
-    planted = ast.parse("plog = partition.log\nplog.next_offset, a = 1, 2\nself.log.flushing.synced_offset += 1")
-    assert len(assignments_to_logs(planted, fields, names | names_of_logs([planted]))) == 2
+    offending = ast.parse("plog = partition.log\nplog.next_offset, a = 1, 2\nself.log.flushing.synced_offset += 1")
+    assert len(assignments_to_logs(offending, fields, names | names_of_logs([offending]))) == 2
     for name, tree in trees.items():
         if name != "log/partition/partition_log.py":
             assert assignments_to_logs(tree, fields, names) == [], f"{name} changes a log: call a method of the log"

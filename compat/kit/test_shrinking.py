@@ -13,20 +13,20 @@ from typing import Any
 from compat.harness.providers import PlainKlamm, klamm_defaults
 from compat.kit import text
 from compat.kit.differential.card import Card
+from compat.kit.injected_bugs import BuggyKlamm
 from compat.kit.pairs import SETTINGS, Pair, pair_of
-from compat.kit.planted import PlantedKlamm
 from compat.kit.random_search import search
 
 
 @contextmanager
 def _pair(fault: str) -> Iterator[Pair]:
     settings = {**klamm_defaults(), **SETTINGS}
-    planted, right = PlantedKlamm(fault, settings), PlainKlamm(settings)
+    buggy, right = BuggyKlamm(fault, settings), PlainKlamm(settings)
     try:
-        with planted, right:
-            yield pair_of(planted, right)
+        with buggy, right:
+            yield pair_of(buggy, right)
     finally:
-        planted.remove()
+        buggy.remove()
         right.remove()
 
 

@@ -15,10 +15,10 @@ from collections import Counter
 from contextlib import nullcontext
 
 from compat.harness.counts import at_least_one
+from tests.sim.log_bugs import INJECTED_BUGS
 from tests.sim.log_busy import BusyCompactingWorld, BusyWorld
 from tests.sim.log_compaction import CompactingWorld
 from tests.sim.log_ledger import Violation
-from tests.sim.log_plants import PLANTS
 from tests.sim.log_world import World
 from tests.sim.sim_callbacks import raising_callbacks
 
@@ -73,11 +73,11 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--count", action="store_true", help="continue after a failure, and count the failing seeds")
     parser.add_argument("--busy", action="store_true", help="on a disk that neither renames nor removes open files")
-    parser.add_argument("--plant", choices=sorted(PLANTS), help="break the log on purpose: it must be found out")
+    parser.add_argument("--plant", choices=sorted(INJECTED_BUGS), help="break the log on purpose: it must be found out")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
     began = time.monotonic()
-    with PLANTS[options.plant]() if options.plant else nullcontext():
+    with INJECTED_BUGS[options.plant]() if options.plant else nullcontext():
         if options.count:
             seeds = range(options.seed, options.seed + math.ceil(options.rounds / LIVES_PER_SEED))
             failed_count = count_failures(seeds, options.busy)

@@ -25,7 +25,7 @@ from typing import Any
 
 from compat.harness.counts import at_least_one
 from tests.sim import sim_admin, sim_consumer, sim_disruptions, sim_faults
-from tests.sim.nodes_plants import PLANTS, planted
+from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug
 from tests.sim.sim_admin import Admin
 from tests.sim.sim_client import Client, NotNow
 from tests.sim.sim_cluster import (
@@ -373,7 +373,9 @@ def main() -> int:
     parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
-    parser.add_argument("--plant", choices=sorted(PLANTS), help="break the nodes on purpose: it must be found out")
+    parser.add_argument(
+        "--plant", choices=sorted(INJECTED_BUGS), help="break the nodes on purpose: it must be found out"
+    )
     parser.add_argument("--snapshots", action="store_true", help="snapshots of the metadata all the time")
     parser.add_argument("--busy", action="store_true", help="disks that neither rename nor remove open files")
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")
@@ -382,7 +384,7 @@ def main() -> int:
     if not options.trace:
         logging.getLogger("klamm").propagate = False
     began = time.perf_counter()
-    with planted(options.plant) if options.plant else nullcontext():
+    with injected_bug(options.plant) if options.plant else nullcontext():
         failed = _run_all(options)
     took = time.perf_counter() - began
     print(f"{options.seeds} seeds in {took:.1f} s ({options.seeds / took:.2f} a second), {failed} failed")

@@ -13,20 +13,20 @@ import pytest
 
 from klamm.runtime.reply import Reply
 from tests.sim.log import LIVES_PER_SEED, Failed, run_rounds, run_seed
-from tests.sim.log_plants import PLANTS
+from tests.sim.log_bugs import INJECTED_BUGS
 from tests.sim.log_world import World
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "1000"))
 """Where the share begins. Another one by KLAMM_SIM_SEED."""
 SHARES = 5
 ROUNDS_PER_SHARE = 60
-SEEDS_PER_PLANT = {
+SEEDS_PER_BUG = {
     "retry-a-failed-fsync": 200,
     "keep-a-torn-batch": 250,
     "retention-gives-way": 150,
     "trust-the-epochs-file": 250,
 }
-"""A planted fault must be found within so many seeds, 50 if nothing else is said."""
+"""An injected bug must be found within so many seeds, 50 if nothing else is said."""
 
 
 @pytest.fixture(autouse=True)
@@ -81,14 +81,14 @@ def test_a_seed_is_deterministic() -> None:
         assert traces[0] == traces[1]
 
 
-@pytest.mark.parametrize("plant", PLANTS)
+@pytest.mark.parametrize("bug", INJECTED_BUGS)
 @pytest.mark.soak
-def test_planted_faults_are_found(plant: str) -> None:
-    seeds = SEEDS_PER_PLANT.get(plant, 50)
-    with PLANTS[plant](), pytest.raises(Failed) as found:
+def test_injected_bugs_are_found(bug: str) -> None:
+    seeds = SEEDS_PER_BUG.get(bug, 50)
+    with INJECTED_BUGS[bug](), pytest.raises(Failed) as found:
         for seed in range(1, seeds + 1):
             run_seed(seed)
-    print(f"{plant}: {found.value}")
+    print(f"{bug}: {found.value}")
 
 
 def test_an_exception_in_the_callback_of_a_reply_fails_the_seed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,7 +23,7 @@ from klamm.kproto.schema import Message
 from klamm.metadata import snapshots
 from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
-from tests.sim.nodes_plants import PLANTS, layout_of, planted
+from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug, layout_of
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 PARTS = 5
@@ -127,12 +127,12 @@ def test_kept_seeds_with_disruptions() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in PLANTS]
+    "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in INJECTED_BUGS]
 )
 @pytest.mark.slow
-def test_every_planted_bug_is_caught(name: str) -> None:
+def test_every_injected_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
-    with planted(name):
+    with injected_bug(name):
         found = nodes.failing(range(first, first + within), nodes.LAYOUTS[layout_of(name)])
     print(f"{name}: {found}")
     assert found is not None

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import raft
-from tests.sim.raft_plants import PLANTS, planted
+from tests.sim.raft_bugs import INJECTED_BUGS, injected_bug
 
 KEPT = tomllib.loads(Path(__file__).with_name("raft_seeds.toml").read_text())["seeds"]
 SHARE = 60
@@ -49,11 +49,11 @@ def test_kept_seeds(seed: int) -> None:
     raft.run(seed)
 
 
-@pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.parametrize("name", INJECTED_BUGS)
 @pytest.mark.soak
-def test_every_planted_bug_is_caught(name: str) -> None:
+def test_every_injected_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
-    with planted(name):
+    with injected_bug(name):
         assert raft.failing(range(first, first + within)) is not None
 
 

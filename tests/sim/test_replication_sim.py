@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim import replication
-from tests.sim.replication_plants import PLANTS, planted
+from tests.sim.replication_bugs import INJECTED_BUGS, injected_bug
 
 KEPT = tomllib.loads(Path(__file__).with_name("replication_seeds.toml").read_text())["seeds"]
 SHARE = 60
@@ -48,11 +48,11 @@ def test_kept_seeds(seed: int) -> None:
     replication.run(seed)
 
 
-@pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.parametrize("name", INJECTED_BUGS)
 @pytest.mark.soak
-def test_every_planted_bug_is_caught(name: str) -> None:
+def test_every_injected_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
-    with planted(name):
+    with injected_bug(name):
         assert replication.failing(range(first, first + within)) is not None
 
 

@@ -18,7 +18,7 @@ import pytest
 from tests.sampling import sampled
 from tests.sim import controls, groups, registrations, resets, shares, transactions
 from tests.sim.sim_history import Violation
-from tests.sim.transactions_plants import PLANTS, planted
+from tests.sim.transactions_bugs import INJECTED_BUGS, injected_bug
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 CAUGHT: dict[str, tuple[str, int, int]] = {
@@ -118,11 +118,11 @@ def test_kept_seeds(program: str, seed: int) -> None:
     assert failing(program, [seed]) == ""
 
 
-@pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.parametrize("name", INJECTED_BUGS)
 @pytest.mark.soak
-def test_every_planted_bug_is_caught(name: str) -> None:
+def test_every_injected_bug_is_caught(name: str) -> None:
     program, first, within = CAUGHT[name]
-    with planted(name):
+    with injected_bug(name):
         found = failing(program, range(first, first + within))
     print(f"{name}: {found}")
     assert found

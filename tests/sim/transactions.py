@@ -25,7 +25,7 @@ from tests.sim.sim_committed import CommittedReader, committed_rows
 from tests.sim.sim_history import Key, Violation
 from tests.sim.sim_session import ABORTED, COMMITTED, Transaction
 from tests.sim.sim_transactions import TransactionalProducer
-from tests.sim.transactions_plants import PLANTS, planted
+from tests.sim.transactions_bugs import INJECTED_BUGS, injected_bug
 
 NewWorld = Callable[..., "TransactionWorld"]
 
@@ -150,13 +150,15 @@ def main(program: str, new_world: NewWorld) -> int:
     parser = argparse.ArgumentParser(prog=f"python -m tests.sim.{program}", description=f"simulate {program}")
     parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
-    parser.add_argument("--plant", choices=sorted(PLANTS), help="break the nodes on purpose: it must be found out")
+    parser.add_argument(
+        "--plant", choices=sorted(INJECTED_BUGS), help="break the nodes on purpose: it must be found out"
+    )
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")
     options = parser.parse_args()
     logging.basicConfig(format="%(name)s %(message)s", level=logging.INFO if options.trace else logging.CRITICAL + 1)
     if not options.trace:
         logging.getLogger("klamm").propagate = False
-    with planted(options.plant) if options.plant else nullcontext():
+    with injected_bug(options.plant) if options.plant else nullcontext():
         failed = _run_all(options, new_world)
     print(f"{failed} of {options.seeds} seeds failed")
     return 1 if failed else 0

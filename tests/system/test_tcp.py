@@ -201,7 +201,7 @@ def fail_on_ipv6(monkeypatch, *codes):
 
     def failing(family, *more):
         if family == socket.AF_INET6 and left:
-            raise OSError(left.pop(0), "planted")
+            raise OSError(left.pop(0), "injected")
         return bound(family, *more)
 
     monkeypatch.setattr(tcp, "_bound", failing)

@@ -39,7 +39,9 @@ def main(arguments: list[str] | None = None) -> int:
         "--kill", dest="victims", nargs="+", choices=VICTIMS, default=(), help="SIGKILL these together at each step"
     )
     parser.add_argument("--throttle", help="passed to the command")
-    parser.add_argument("--plant", dest="is_loss_planted", action="store_true", help="lose records, to test the checks")
+    parser.add_argument(
+        "--plant", dest="is_loss_injected", action="store_true", help="lose records, to test the checks"
+    )
     plan = Plan(**vars(parser.parse_args(arguments)))
     os.environ.setdefault("KAFKA_HEAP_OPTS", "-Xmx512m")
     os.environ.setdefault("KAFKA_JVM_PERFORMANCE_OPTS", " ".join(JVM_OPTIONS))

@@ -40,7 +40,7 @@ class Plan(NamedTuple):
     victims: Collection[str] = ()
     throttle: str | None = None
     seed: int = 1
-    is_loss_planted: bool = False
+    is_loss_injected: bool = False
 
 
 class RoundTrip:
@@ -120,7 +120,7 @@ class RoundTrip:
         row |= self._experience.take() | {"topics_created": len(self._changes.created) - topics_before}
         _report(f"to {new.engine}: {row}")
         self._java.end_transactions(new.engine)
-        if plan.is_loss_planted:
+        if plan.is_loss_injected:
             run_operation(
                 new.bootstrap, topics.delete_records({(name, 0): 2 for name in ("bulk-0", "orders", _LEDGER)})
             )

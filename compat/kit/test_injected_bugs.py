@@ -10,8 +10,8 @@ from compat.harness.providers import OwnedTarget, PlainKlamm, klamm_defaults
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.known import KNOWN
+from compat.kit.injected_bugs import FAULTS, BuggyKlamm
 from compat.kit.pairs import SETTINGS, pair_of
-from compat.kit.planted import FAULTS, PlantedKlamm
 from compat.kit.running import Ran, run_case
 
 CASES = all_cases()
@@ -37,7 +37,7 @@ def _unexplained(left: OwnedTarget, right: OwnedTarget, case: str) -> list[str]:
 @pytest.mark.parametrize("name", FAULTS)
 def test_injected_fault_is_found(name: str, kafka: OwnedTarget) -> None:
     settings = {**klamm_defaults(), **SETTINGS}
-    for klamm, has_fault in ((PlainKlamm(settings), False), (PlantedKlamm(name, settings), True)):
+    for klamm, has_fault in ((PlainKlamm(settings), False), (BuggyKlamm(name, settings), True)):
         try:
             with klamm:
                 assert bool(_unexplained(klamm, kafka, FAULTS[name].case)) == has_fault

@@ -89,7 +89,7 @@ def _epochs_of_the_checkpoint(log: SimLog) -> LeaderEpochs:
     return epochs
 
 
-PLANTS: dict[str, tuple[Any, str, Any]] = {
+INJECTED_BUGS: dict[str, tuple[Any, str, Any]] = {
     "acknowledge before the ISR has it": (Replication, "high_watermark", _acknowledge_at_once),
     "no epoch bump": (Controller, "next_leader_epoch", _same_epoch),
     "truncate too little": (following, "truncation", _truncate_too_little),
@@ -105,8 +105,8 @@ PLANTS: dict[str, tuple[Any, str, Any]] = {
 
 
 @contextmanager
-def planted(name: str) -> Iterator[None]:
+def injected_bug(name: str) -> Iterator[None]:
     """Run with one rule replaced by a bug."""
-    owner, attribute, bug = PLANTS[name]
+    owner, attribute, bug = INJECTED_BUGS[name]
     with mock.patch.object(owner, attribute, bug):
         yield

@@ -23,10 +23,10 @@ from klamm.registry import remote_store
 from klamm.registry.schemas_log import SchemasLog
 from klamm.server.network.injected_fault import BrokerFaults
 
-Planting = Callable[[], AbstractContextManager[object]]
+Injection = Callable[[], AbstractContextManager[object]]
 
 
-def _replaced(owner: object, name: str, new: object) -> Planting:
+def _replaced(owner: object, name: str, new: object) -> Injection:
     return lambda: mock.patch.object(owner, name, new)
 
 
@@ -69,7 +69,7 @@ def _members_are_not_checked() -> Iterator[None]:
         yield
 
 
-PLANTS: dict[str, Planting] = {
+INJECTED_BUGS: dict[str, Injection] = {
     "forget a prepared commit after a failover": _replaced(TransactionShard, "loaded", lambda *_: ()),
     "send no marker twice": _replaced(markers, "RETRY_MS", 1e9),
     "ignore open transactions in the last stable offset": _replaced(
@@ -101,6 +101,6 @@ PLANTS: dict[str, Planting] = {
 }
 
 
-def planted(name: str) -> AbstractContextManager[object]:
+def injected_bug(name: str) -> AbstractContextManager[object]:
     """The nodes with that bug."""
-    return PLANTS[name]()
+    return INJECTED_BUGS[name]()

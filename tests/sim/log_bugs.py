@@ -144,7 +144,7 @@ def segments_begin_where_the_log_ends() -> AbstractContextManager[None]:
     return _patched(PartitionLog, "roll", lambda log, first_offset=0: roll(log))
 
 
-PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
+INJECTED_BUGS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "skip-the-fsync": skip_the_fsync,
     "trust-an-index": trust_an_index,
     "keep-a-torn-batch": keep_a_torn_batch,

@@ -66,9 +66,9 @@ def _as_voter(raft: RaftReplica) -> bool:
     return raft.is_voter
 
 
-Plant = tuple[object, str, Callable[..., Any] | property]
+Patch = tuple[object, str, Callable[..., Any] | property]
 
-PLANTS: dict[str, tuple[Plant, ...]] = {
+INJECTED_BUGS: dict[str, tuple[Patch, ...]] = {
     "vote twice": ((roles, "_can_grant_without_leader", _vote_twice),),
     "skip the persist": ((Raft, "persist", _skip_the_persist),),
     "commit an old epoch by counting": ((Leader, "advance", _commit_by_counting),),
@@ -87,9 +87,9 @@ PLANTS: dict[str, tuple[Plant, ...]] = {
 
 
 @contextmanager
-def planted(name: str) -> Iterator[None]:
+def injected_bug(name: str) -> Iterator[None]:
     """Run with that bug in the core."""
-    patches = [mock.patch.object(target, attribute, broken) for target, attribute, broken in PLANTS[name]]
+    patches = [mock.patch.object(target, attribute, broken) for target, attribute, broken in INJECTED_BUGS[name]]
     for patch in patches:
         patch.start()
     try:

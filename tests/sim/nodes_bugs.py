@@ -19,9 +19,9 @@ from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.raft import election_state
 from klamm.server.replication import following
 from klamm.server.replication.partition import Partition
-from tests.sim import log_plants, raft_plants
+from tests.sim import log_bugs, raft_bugs
 
-Planting = Callable[[], AbstractContextManager[object]]
+Injection = Callable[[], AbstractContextManager[object]]
 
 
 def _metadata_is_not_synced() -> AbstractContextManager[object]:
@@ -106,28 +106,28 @@ def _a_header_is_believed() -> AbstractContextManager[object]:
     return mock.patch.object(validation, "stored_form", lambda batch, view, *_, **__: view)
 
 
-PLANTS: dict[str, tuple[str, Planting]] = {
-    "skip the fsync": ("1", log_plants.skip_the_fsync),
-    "answer before the fsync": ("1", log_plants.answer_before_the_fsync),
+INJECTED_BUGS: dict[str, tuple[str, Injection]] = {
+    "skip the fsync": ("1", log_bugs.skip_the_fsync),
+    "answer before the fsync": ("1", log_bugs.answer_before_the_fsync),
     "skip the fsync of the metadata": ("1", _metadata_is_not_synced),
     "skip the fsync of quorum-state": ("3", _quorum_state_is_not_synced),
     "acknowledge before the ISR has it": ("3", _acknowledged_before_the_isr_has_it),
-    "vote twice": ("3", lambda: raft_plants.planted("vote twice")),
+    "vote twice": ("3", lambda: raft_bugs.injected_bug("vote twice")),
     "no epoch bump": ("3", _no_epoch_bump),
-    "apply beyond the high watermark": ("3", lambda: raft_plants.planted("apply beyond the high watermark")),
+    "apply beyond the high watermark": ("3", lambda: raft_bugs.injected_bug("apply beyond the high watermark")),
     "truncate too little": ("3", _truncate_too_little),
     "a lost directory stays lost": ("3", _a_lost_directory_stays_lost),
     "believe a producer's header": ("3", _a_header_is_believed),
-    "truncate the metadata too little": ("3", lambda: raft_plants.planted("truncate too little")),
+    "truncate the metadata too little": ("3", lambda: raft_bugs.injected_bug("truncate too little")),
 }
-"""Bug: the layout in which it shows, and what plants it."""
+"""Bug: the layout in which it shows, and what injects it."""
 
 
-def planted(name: str) -> AbstractContextManager[object]:
+def injected_bug(name: str) -> AbstractContextManager[object]:
     """The nodes with that bug."""
-    return PLANTS[name][1]()
+    return INJECTED_BUGS[name][1]()
 
 
 def layout_of(name: str) -> str:
     """The name of the layout in which the bug shows."""
-    return PLANTS[name][0]
+    return INJECTED_BUGS[name][0]
