@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from compat.bench import brokers, cluster, goals, growth, plot, protection, report
-from compat.bench.clients import Sends, sent_by
+from compat.bench.clients import ClientSends, sent_by
 from compat.bench.cluster_ready import ClusterReady
 from compat.bench.connections import Connections, IdleConnections
 from compat.bench.fetch import Fetch, FetchSealed, Read1, Read100
@@ -53,19 +53,19 @@ from compat.bench.services import ServicesStart, WatchedProduce
 from compat.bench.share_groups import ShareGroups
 from compat.bench.side import loadgen
 from compat.bench.sizes import FetchSizes, ProduceSizes
-from compat.bench.startup import Rest, Restart, Startup
+from compat.bench.startup import IdleMemory, Restart, Startup
 from compat.bench.subject import FULL, SHORT, TURN, Subject
 from compat.bench.transactions import ReadCommitted, Transactions
 from compat.harness.kafka_jars import ROOT
 
-_STARTS = (ClusterReady(), Startup(), Rest())
+_STARTS = (ClusterReady(), Startup(), IdleMemory())
 _SMALL = (OtherRules(), TinyProduce(), TinyPipelined(), ManyConnections())
-_CLIENTS = tuple(map(Sends, SENDERS))
+_CLIENTS = tuple(map(ClientSends, SENDERS))
 _CLIENTS_WITH_GOALS = tuple(
     one for one in _CLIENTS if any(goal.metric == f"{one.sender.key}_cpu_us" for goal in goals.GOALS)
 )
 _LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
-_ACLS = tuple(Sends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
+_ACLS = tuple(ClientSends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
 SETS: Mapping[str, tuple[Subject, ...]] = {
     "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory()),
     "goals": (*_STARTS, *_SMALL, *_CLIENTS_WITH_GOALS, *_LARGE),
@@ -163,7 +163,7 @@ def _one_node(options: argparse.Namespace, run: Run) -> dict[str, Any]:
                 with run.attempt(f"{subject.name} {name}"):
                     sides.append(servers.side(name, subject, options.protection))
             run.measure(subject, sides)
-            if isinstance(subject, Sends) and not subject.protection and sides:
+            if isinstance(subject, ClientSends) and not subject.protection and sides:
                 with run.attempt(f"{subject.name} through the proxy"):
                     sent[subject.sender.key] = sent_by(subject.sender, sides[0])
         for (name, _), side in servers.started.items():

@@ -45,7 +45,7 @@ def _program(library: str) -> list[str]:
     return [sys.executable, "-m", "compat.bench.senders", library]
 
 
-class Sending:
+class SenderProcess:
     """The running program of a sender."""
 
     def __init__(self, sender: Sender, bootstrap: str, topic: str) -> None:
@@ -73,7 +73,7 @@ class Sending:
             self._process.communicate()
 
 
-class Sends(Subject):
+class ClientSends(Subject):
     """Each side has its own process of the client, which stays connected between its rounds."""
 
     def __init__(self, sender: Sender, has_acls: bool = False) -> None:
@@ -85,7 +85,7 @@ class Sends(Subject):
 
     def prepare(self, side: Side, length: Length) -> None:
         topic = side.create(self.sender.partitions)
-        sending = Sending(self.sender, side.bootstrap, topic)
+        sending = SenderProcess(self.sender, side.bootstrap, topic)
         side.state[self.name] = topic, sending
         sending.steps(_FIRST_S)
 
@@ -106,7 +106,7 @@ def sent_by(sender: Sender, side: Side) -> dict[str, Any]:
     with tempfile.TemporaryDirectory(prefix="compat-bench-") as directory:
         trace = Path(directory) / "trace.jsonl"
         with RunningProxy(side.bootstrap, Path(directory), "--show", "none", "--record", str(trace)) as proxy:
-            sending = Sending(sender, proxy.address, topic)
+            sending = SenderProcess(sender, proxy.address, topic)
             try:
                 steps = sum(sending.steps(0) for _ in range(50))
             finally:

@@ -64,7 +64,7 @@ class Startup(Subject):
             }
 
 
-class Rest(Subject):
+class IdleMemory(Subject):
     name = "rest"
     sides = Startup.sides
     has_own_brokers = True

@@ -50,7 +50,7 @@ def cluster_of(target: str, settings: Mapping[str, str] = SETTINGS, **layout: An
     return (KlammCluster if target == "klamm" else KafkaCluster)(3, settings, **layout)
 
 
-def carry_out(subject: ProcessTarget | ClusterTarget, loop: Callable[[], Row], options: argparse.Namespace) -> int:
+def run_and_report(subject: ProcessTarget | ClusterTarget, loop: Callable[[], Row], options: argparse.Namespace) -> int:
     """Start the subject, run the loop and report its totals. Returns the exit status.
 
     That is 1 if a promise was broken (`violations`) or something took too long (`late`); the files are kept then.

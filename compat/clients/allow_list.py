@@ -72,7 +72,9 @@ def merged(first: Result, second: Result) -> Result:
     )
 
 
-def held(suite: str, version: str, target: str, lists: Lists, run: Run, wanted: Collection[str] | None = None) -> int:
+def run_and_check(
+    suite: str, version: str, target: str, lists: Lists, run: Run, wanted: Collection[str] | None = None
+) -> int:
     """Run the tests and print what is not plainly well, then a line of JSON with the totals.
 
     The status is 1 if a test is lost, or if none has passed.

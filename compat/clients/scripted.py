@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from compat.clients.allow_list import Lists, held
+from compat.clients.allow_list import Lists, run_and_check
 from compat.clients.scenario import free_name
 from compat.clients.suites import Result, Suite, suite_modules
 from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
@@ -147,7 +147,7 @@ def module_steps(module: str, bootstrap: str, name: str) -> Outcomes:
     return steps_of([sys.executable, "-m", module, bootstrap, name], directory=ROOT)
 
 
-def tell(outcomes: Outcomes) -> None:
+def print_outcomes(outcomes: Outcomes) -> None:
     """Print what `steps_of` reads."""
     for step, outcome in outcomes.items():
         print(json.dumps({"step": step, "outcome": outcome}))
@@ -171,7 +171,7 @@ def check(script: Script, target: Target) -> int:
             {name: why for name, why in result.failed.items() if name in names},
         )
 
-    return held(script.name, script.version, target.name, script.lists(), run)
+    return run_and_check(script.name, script.version, target.name, script.lists(), run)
 
 
 def main() -> int:

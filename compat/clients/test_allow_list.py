@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.clients.allow_list import Lists, held, merged
+from compat.clients.allow_list import Lists, merged, run_and_check
 from compat.clients.scripted import Script, StepsFailed, steps_of
 from compat.clients.suites import Result
 
@@ -33,7 +33,7 @@ def test_what_must_pass_depends_on_the_target() -> None:
 
 def test_a_test_that_fails_once_is_tried_again_alone(capsys: pytest.CaptureFixture[str]) -> None:
     asked, run = _run(Result(["good"], {"shaky": "too late", "later": "no"}), Result(["shaky"]))
-    assert held("client", "1", "klamm", LISTS, run) == 0  # type: ignore[arg-type]
+    assert run_and_check("client", "1", "klamm", LISTS, run) == 0  # type: ignore[arg-type]
     assert asked == [None, ["shaky"]]
     said = capsys.readouterr().out
     assert "failed   later: needs transactions [no]" in said
@@ -43,13 +43,13 @@ def test_a_test_that_fails_once_is_tried_again_alone(capsys: pytest.CaptureFixtu
 @pytest.mark.parametrize("missing", [Result(["good"], {"shaky": "wrong"}), Result(["good"])], ids=["failed", "gone"])
 def test_an_allowed_test_that_does_not_pass_is_red(missing: Result, capsys: pytest.CaptureFixture[str]) -> None:
     _, run = _run(missing, Result([], {"shaky": "wrong"}))
-    assert held("client", "1", "klamm", LISTS, run) == 1  # type: ignore[arg-type]
+    assert run_and_check("client", "1", "klamm", LISTS, run) == 1  # type: ignore[arg-type]
     assert "MUST PASS shaky" in capsys.readouterr().out
 
 
 def test_a_test_that_passes_now_is_named(capsys: pytest.CaptureFixture[str]) -> None:
     _, run = _run(Result(["good", "shaky", "later"]))
-    assert held("client", "1", "klamm", LISTS, run) == 0  # type: ignore[arg-type]
+    assert run_and_check("client", "1", "klamm", LISTS, run) == 0  # type: ignore[arg-type]
     assert "belongs into tests.allow: later" in capsys.readouterr().out
 
 

@@ -23,7 +23,7 @@ from klamm.engine.machine import Process
 CONTROLLER_ID_FIRST = 101
 
 
-class Place(NamedTuple):
+class NodeLocation(NamedTuple):
     """Where a node runs: its addresses for clients and for controllers, and its network namespace if it has one."""
 
     host: str = "127.0.0.1"
@@ -31,13 +31,13 @@ class Place(NamedTuple):
     namespace: str = ""
 
 
-HERE = Place()
+HERE = NodeLocation()
 
 
 class NodeTarget(ProcessTarget):
     """One node of a cluster. `bootstrap` is its client listener; a controller has only `controller_port`."""
 
-    place: Place
+    place: NodeLocation
     node_id: int
     is_broker: bool
     is_controller: bool

@@ -17,7 +17,7 @@ from typing import Any
 from compat.harness.access import OPEN, Access, connect
 from compat.harness.targets import Startable
 from compat.kit.guard.cleanup import clean_up
-from compat.kit.guard.client import Client, Server, Unsuitable
+from compat.kit.guard.client import Client, Server, UnsuitableServer
 from compat.kit.guard.rules import Guard, new_prefix
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -151,5 +151,5 @@ class ExternalTarget(Startable):
         """For a failure's report, in place of its log."""
         return f"{self.bootstrap} runs elsewhere"
 
-    def _refused(self, what: str) -> Unsuitable:
-        return Unsuitable(f"{self.bootstrap} runs elsewhere: {what}")
+    def _refused(self, what: str) -> UnsuitableServer:
+        return UnsuitableServer(f"{self.bootstrap} runs elsewhere: {what}")

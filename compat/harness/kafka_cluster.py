@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import ClassVar, Final
 from uuid import uuid4
 
-from compat.harness.cluster import CONTROLLER_ID_FIRST, HERE, ClusterTarget, NodeTarget, Place
+from compat.harness.cluster import CONTROLLER_ID_FIRST, HERE, ClusterTarget, NodeLocation, NodeTarget
 from compat.harness.kafka_jars import KAFKA
 from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget
@@ -28,7 +28,7 @@ class KafkaNode(NodeTarget, KafkaTarget):
     """One node of a cluster. `bootstrap` is its client listener; a controller has only `controller_port`."""
 
     def __init__(
-        self, node_id: int, roles: str, directory: Path, heap: str, jvm_options: Sequence[str], place: Place
+        self, node_id: int, roles: str, directory: Path, heap: str, jvm_options: Sequence[str], place: NodeLocation
     ) -> None:
         super().__init__(heap=heap, jvm_options=jvm_options, directory=directory)
         self.place = place
@@ -101,7 +101,7 @@ class KafkaCluster(ClusterTarget):
         node_overrides: Mapping[int, Mapping[str, str]] | None = None,
         heap: str = HEAP,
         jvm_options: Sequence[str] = JVM_OPTIONS,
-        places: Mapping[int, Place] | None = None,
+        places: Mapping[int, NodeLocation] | None = None,
         spare_controllers: int = 0,
         static_voters: bool = False,
     ) -> None:

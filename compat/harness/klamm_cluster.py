@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from compat.harness.cluster import HERE, ClusterTarget, NodeTarget, Place
+from compat.harness.cluster import HERE, ClusterTarget, NodeLocation, NodeTarget
 from compat.harness.ports import free_port
 from compat.harness.targets import CLUSTER_ID, KlammTarget
 from klamm.launch.directories import LOG_DIRECTORY, SETTINGS_FILE
@@ -32,7 +32,7 @@ PROFILE = "kafka"
 class KlammNode(NodeTarget, KlammTarget):
     """One node of a cluster, started by its own server.properties."""
 
-    def __init__(self, node: LocalNode, directory: Path, python: str, place: Place) -> None:
+    def __init__(self, node: LocalNode, directory: Path, python: str, place: NodeLocation) -> None:
         super().__init__(python=python, directory=directory)
         self.place = place
         self.host = place.host
@@ -94,7 +94,7 @@ class KlammCluster(ClusterTarget):
         *,
         controllers: int = 0,
         python: str = sys.executable,
-        places: Mapping[int, Place] | None = None,
+        places: Mapping[int, NodeLocation] | None = None,
         spare_controllers: int = 0,
         static_voters: bool = False,
         node_overrides: Mapping[int, Mapping[str, str]] | None = None,

@@ -147,7 +147,7 @@ def _random_apis(options: argparse.Namespace) -> list[str]:
     return [api for api in NAMES if any(fnmatchcase(f"random_requests.{api}", p) for p in patterns)] or list(NAMES)
 
 
-def _wanted(options: argparse.Namespace) -> pairs.Wanted:
+def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
     tls = None
     if options.tls or options.tls_ca or options.tls_cert:
         tls = ssl.create_default_context(cafile=options.tls_ca)
@@ -160,7 +160,7 @@ def _wanted(options: argparse.Namespace) -> pairs.Wanted:
     if options.bootstrap and ":" not in options.bootstrap:
         raise ValueError(f"--bootstrap {options.bootstrap} must have the form HOST:PORT")
     left = options.bootstrap or options.target
-    wanted = pairs.Wanted(left, options.against, options.provider, access, options.disposable)
+    wanted = pairs.PairSpec(left, options.against, options.provider, access, options.disposable)
     if options.disposable and not wanted.has_address:
         raise ValueError("--disposable requires --bootstrap")
     return wanted
@@ -175,7 +175,7 @@ def _save(options: argparse.Namespace, report: Mapping[str, Any]) -> None:
 
 
 def _report(
-    options: argparse.Namespace, wanted: pairs.Wanted, cases: Mapping[str, CaseFunction], suites: Sequence[Suite]
+    options: argparse.Namespace, wanted: pairs.PairSpec, cases: Mapping[str, CaseFunction], suites: Sequence[Suite]
 ) -> dict[str, Any]:
     """The card. It is written to the --json file as it grows, with `unfinished`, until a run has come to its end."""
     report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
@@ -208,7 +208,7 @@ def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[st
 
 
 def _cases_report(
-    options: argparse.Namespace, wanted: pairs.Wanted, cases: Mapping[str, CaseFunction]
+    options: argparse.Namespace, wanted: pairs.PairSpec, cases: Mapping[str, CaseFunction]
 ) -> dict[str, Any]:
     """The part of the card that has no client suites."""
     card = Card(KNOWN if _is_ours(wanted.left, wanted.right) else ())

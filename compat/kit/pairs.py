@@ -78,7 +78,7 @@ def _common(left: Served, right: Served) -> Served:
     }
 
 
-class Wanted(NamedTuple):
+class PairSpec(NamedTuple):
     """What to compare, by the names of compat/harness/providers.py."""
 
     left: str
@@ -124,7 +124,7 @@ def pair_of(left: OwnedTarget, right: OwnedTarget) -> Pair:
 
 @contextmanager
 def running(
-    wanted: Wanted, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
+    wanted: PairSpec, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
 ) -> Iterator[Pair]:
     """Both brokers, from their start to their end. `ends` takes up who did not end well, in place of an exception."""
     left, right = wanted.make(wanted.left, settings), wanted.make(wanted.right, settings)

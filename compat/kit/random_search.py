@@ -14,7 +14,7 @@ from compat.kit.differential.comparing import Difference, compare, describe, pla
 from compat.kit.differential.drawing import NAMES, Draws, Pools, is_ambiguous, lowest, smaller
 from compat.kit.differential.known import explanation
 from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step, fit
-from compat.kit.guard.client import Unsuitable
+from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
 from compat.kit.running import without_skipped
@@ -58,7 +58,7 @@ class _Search:
         note = normal_form(fit(self._request, version, **values), version, run.names)
         try:
             run.ask(self._request, version, str(note), **values)
-        except Unsuitable as error:
+        except UnsuitableServer as error:
             run.record(self._api, version, str(note), Skipped(str(error)))
         return run.steps[-1]
 
@@ -123,7 +123,7 @@ def search(
             note(f"random requests: {api}")
             try:
                 one = _Search(pair, api, plan, pool)
-            except (NotServed, Refused, Unsuitable) as error:
+            except (NotServed, Refused, UnsuitableServer) as error:
                 card.add(f"random_requests.{api} (seed {seed})", [], [], str(error))
                 continue
             shrunk = 0

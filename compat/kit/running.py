@@ -12,7 +12,7 @@ from compat.harness.providers import OwnedTarget
 from compat.kit.differential.cases import CaseFunction
 from compat.kit.differential.comparing import Difference, compare
 from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step
-from compat.kit.guard.client import Unsuitable
+from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
 
@@ -20,7 +20,7 @@ STOPPED = "stopped"
 """The API of a step that says why a case could not go on."""
 
 
-class Ran(NamedTuple):
+class CaseResult(NamedTuple):
     """One case on both brokers."""
 
     name: str
@@ -39,7 +39,7 @@ class Ran(NamedTuple):
         return next((f"{step.note}: {step.outcome}" for step in self.right if step.api == STOPPED), "")
 
 
-def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> Ran:
+def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> CaseResult:
     """One case on both brokers at the same time."""
     began = time.monotonic()
     with ThreadPoolExecutor(2) as pool:
@@ -61,7 +61,7 @@ def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> Ran:
         shared = min(len(left), len(right))
         left, right = left[:shared], right[:shared]
     left, right, skipped = without_skipped(left, right)
-    return Ran(name, left, right, compare(name, left, right), cut, time.monotonic() - began, skipped)
+    return CaseResult(name, left, right, compare(name, left, right), cut, time.monotonic() - began, skipped)
 
 
 def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], list[Step], Counter[str]]:
@@ -83,7 +83,7 @@ def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan)
     cut = ""
     try:
         function(run)
-    except (NotServed, Unsuitable, Refused) as error:
+    except (NotServed, UnsuitableServer, Refused) as error:
         cut = str(error)
     except Exception as error:
         # An answer that a case cannot go on with shows as a step of its own.

@@ -16,7 +16,7 @@ from compat.harness.external import ExternalTarget
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import Target
 from compat.kit.guard.gate import INVALID_NAME, NOT_CONFINED, gated
-from compat.kit.pairs import Wanted
+from compat.kit.pairs import PairSpec
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
@@ -26,7 +26,7 @@ Row = dict[str, Any]
 
 
 def run(
-    wanted: Wanted,
+    wanted: PairSpec,
     suites: Sequence[Suite],
     note: Callable[[str], None],
     known: Sequence[Row] = (),

@@ -12,7 +12,7 @@ from compat.kit.differential.cases import all_cases
 from compat.kit.differential.known import KNOWN
 from compat.kit.injected_bugs import FAULTS, BuggyKlamm
 from compat.kit.pairs import SETTINGS, pair_of
-from compat.kit.running import Ran, run_case
+from compat.kit.running import CaseResult, run_case
 
 CASES = all_cases()
 pytestmark = pytest.mark.needs("java", "mvn")
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.needs("java", "mvn")
 _RUNS = count()
 
 
-def _ran(left: OwnedTarget, right: OwnedTarget, case: str) -> Ran:
+def _ran(left: OwnedTarget, right: OwnedTarget, case: str) -> CaseResult:
     """Run the case with new names of topics and groups, because the brokers are shared."""
     pair = pair_of(left, right)
     ran = run_case(pair, case, CASES[case], pair.plan()._replace(token=f"kit-{next(_RUNS):06x}-"))

@@ -16,7 +16,7 @@ from compat.kit.differential.comparing import compare
 from compat.kit.differential.drawing import Draws, smaller
 from compat.kit.differential.run import CLOSED, Plan, Step
 from compat.kit.gained import add
-from compat.kit.pairs import Wanted
+from compat.kit.pairs import PairSpec
 from klamm.cli.main import main
 from klamm.client.sasl_login import scram_proof
 from klamm.kproto.messages.fetch import FetchRequest
@@ -101,7 +101,7 @@ def test_a_run_that_was_cut_off_goes_on(tmp_path: Path, capsys: pytest.CaptureFi
 def test_suites_that_are_on_the_card_are_not_run_again() -> None:
     known = {"suite": "one", "version": "1", "lost": {}, "gained": [], "target": _passed(2), "against": _passed(2)}
     suite = Suite("one", "1", lambda target: pytest.fail("it was run"))
-    assert suite_runs.run(Wanted("klamm", "kafka"), [suite], lambda what: None, [known]) == [known]
+    assert suite_runs.run(PairSpec("klamm", "kafka"), [suite], lambda what: None, [known]) == [known]
 
 
 def test_a_test_that_passes_in_one_of_two_runs_passes() -> None:

@@ -25,8 +25,8 @@ from compat.harness.connection import (
 from compat.harness.data_dir import checkpointed
 from compat.harness.waiting import wait_until
 from compat.kit.differential.run import batch
+from compat.storage.directory import LIVELY, Running, SharedDirectory
 from compat.storage.librdkafka import CODECS, Producer, client_settings
-from compat.storage.place import LIVELY, Place, Running
 from klamm.client import topics
 from klamm.client.offsets import log_ranges
 from klamm.log.disk.checkpoint import CLEANER_OFFSET, LOG_START_OFFSET
@@ -67,7 +67,7 @@ class Builder:
     `is_text`: values are text without line ends, so that each record is one line in the output of kafka-dump-log.
     """
 
-    def __init__(self, place: Place, seed: int, size: int = 1, *, is_text: bool = False) -> None:
+    def __init__(self, place: SharedDirectory, seed: int, size: int = 1, *, is_text: bool = False) -> None:
         self.place = place
         self._chance = random.Random(seed)
         self._size, self._is_text = size, is_text

@@ -8,7 +8,17 @@ from compat.harness.waiting import wait_until
 from klamm.kproto.records import batches
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member, produce
-from tests.control.timed import AFTER, DEADLINE, OFFSETS, SCENARIOS, Assigned, Classic, World, join, settings
+from tests.control.timer_scenarios import (
+    AFTER,
+    DEADLINE,
+    OFFSETS,
+    SCENARIOS,
+    Classic,
+    HeartbeatMember,
+    World,
+    join,
+    settings,
+)
 
 MINUTE_MS = 60_000
 CONFIG = settings(MINUTE_MS)
@@ -91,7 +101,7 @@ def test_a_rebalance_ends_without_a_dead_member_whose_session_lasts(cluster, wor
 
 def test_a_static_member_that_has_left_expires_with_its_connection_open(cluster, world):
     world.create_topic()
-    assert Assigned(world, "consumer", instance_id="one").beat(epoch=-2) == "NONE"
+    assert HeartbeatMember(world, "consumer", instance_id="one").beat(epoch=-2) == "NONE"
     assert world.around(world.members) == [1, 0]
 
 

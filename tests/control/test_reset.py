@@ -43,7 +43,7 @@ from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.control.members import cluster_id_of, member, produce, producer_of
 from tests.control.test_advance import CONFIG, world_of
-from tests.control.timed import join
+from tests.control.timer_scenarios import join
 
 FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
 

@@ -10,7 +10,7 @@ from klamm.client import topics
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member, producer_of
 from tests.control.test_advance import CONFIG, world_of
-from tests.control.timed import Assigned, join
+from tests.control.timer_scenarios import HeartbeatMember, join
 
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak)]
 
@@ -95,7 +95,7 @@ def test_a_member_from_after_the_snapshot_can_join_again(cluster, world, kind, h
 def test_the_members_of_the_snapshot_are_gone(cluster, world):
     world.create_topic()
     world.commit()
-    Assigned(world, "consumer").wire.close()
+    HeartbeatMember(world, "consumer").wire.close()
     assert restore(cluster, world, cluster.snapshot()) == {"rejoined_members": 0}
     assert world.members() == 0
 

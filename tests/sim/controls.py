@@ -23,9 +23,9 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 from tests.sim import sim_admin, sim_faults
 from tests.sim.groups import GROUP, GroupWorld
 from tests.sim.nodes import LAYOUTS
-from tests.sim.sim_bystanders import RETENTION_MS, SESSION_MS, Advance, SteadyMember, Writer
 from tests.sim.sim_client import Client
 from tests.sim.sim_cluster import SimCluster
+from tests.sim.sim_control_checks import RETENTION_MS, SESSION_MS, Advance, SteadyMember, Writer
 from tests.sim.sim_controlled import take_control
 from tests.sim.sim_history import Key, Violation
 from tests.sim.transactions import main

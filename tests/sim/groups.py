@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 from tests.sim import sim_admin
-from tests.sim.sim_client import Client, Coordinator, NotNow
+from tests.sim.sim_client import Client, Coordinator, RetriableFailure
 from tests.sim.sim_group_ledger import GroupLedger
 from tests.sim.sim_history import Key, Violation
 from tests.sim.sim_membership import ClassicMembership, ConsumerMembership
@@ -87,7 +87,7 @@ class GroupWorld(TransactionWorld):
         while True:
             try:
                 await committed_offsets(coordinator, GROUP, self.keys, self.ledger, None)
-            except NotNow:
+            except RetriableFailure:
                 pass
             await client.rest(100)
 
@@ -119,7 +119,7 @@ class GroupWorld(TransactionWorld):
                 offsets = await committed_offsets(coordinator, GROUP, self.keys, self.ledger, None)
                 if all(offsets[key] >= end for key, end in ends.items()):
                     break
-            except NotNow:
+            except RetriableFailure:
                 pass
             await judge.rest()
         for processor in self.processors:

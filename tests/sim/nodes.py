@@ -27,7 +27,7 @@ from compat.harness.counts import at_least_one
 from tests.sim import sim_admin, sim_consumer, sim_disruptions, sim_faults
 from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug
 from tests.sim.sim_admin import Admin
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_cluster import (
     BROKER,
     BROKER_PORT,
@@ -44,9 +44,9 @@ from tests.sim.sim_disruptions import Disruptions
 from tests.sim.sim_faults import Faults
 from tests.sim.sim_history import History, Key, Violation
 from tests.sim.sim_loop import Stuck
+from tests.sim.sim_node_checks import NodeChecker, tracebacks_fail
 from tests.sim.sim_producer import Producer, all_ended
 from tests.sim.sim_restarts import MissingDirectories, Voters
-from tests.sim.sim_watch import Watch, tracebacks_fail
 
 CHAOS_MS = 12_000
 STARTED_MS = 30_000
@@ -91,7 +91,7 @@ class World:
         for machine in self.cluster.machines.values():
             machine.disk.keeps_open_names = is_busy
         self.history = History()
-        self.watch = Watch(self.cluster)
+        self.watch = NodeChecker(self.cluster)
         self.cluster.controller_id = lambda: self.watch.controller_id() or 1 + seed % len(self.layout)
         self.faults = Faults(
             self.cluster,
@@ -259,7 +259,7 @@ class World:
                 try:
                     rows = await sim_consumer.read_all(judge, key)
                     break
-                except NotNow:
+                except RetriableFailure:
                     await judge.rest()
             ledger = self.history.ledger(key)
             ledger.judge(rows)
@@ -275,7 +275,7 @@ class World:
                     difference = self.watch.missing_in_sync() or await sim_admin.judge(
                         judge, (machine.name, BROKER_PORT)
                     )
-                except NotNow:
+                except RetriableFailure:
                     difference = "no answer"
                 if difference is None:
                     break

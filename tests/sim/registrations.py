@@ -24,7 +24,7 @@ from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpPort
 from klamm.server.topic_creation import SCHEMAS_TOPIC
 from tests.sim import nodes
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_history import Violation
 from tests.sim.sim_loop import SimClock
 from tests.sim.transactions import main
@@ -67,12 +67,12 @@ class RegistryClient:
         try:
             response = await self._http.send(host, PORT, Request(method, path, body=content)).future()
         except OSError as error:
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
         found = json.loads(response.body)
         if response.status == 200:
             return found
         if found["error_code"] in _UNAVAILABLE:
-            raise NotNow(found["message"])
+            raise RetriableFailure(found["message"])
         raise Violation(f"R1: {method} {path} returns {response.status} {found}")
 
 
@@ -112,7 +112,7 @@ class Registrar:
             try:
                 response = await self._http.ask(host, "POST", f"/subjects/{subject}/versions", {"schema": text})
                 return int(response["id"])
-            except NotNow:
+            except RetriableFailure:
                 self._client.history.counts["not registered yet"] += 1
                 await self._client.rest()
 
@@ -190,7 +190,7 @@ class RegistryWorld(nodes.World):
                     for row in [await judge.ask(host, "GET", f"/subjects/{subject}/versions/{version}")]
                 ]
                 break
-            except NotNow:
+            except RetriableFailure:
                 await judge.client.rest()
         names = {(row["subject"], json.loads(row["schema"])["fields"][0]["name"]): row["id"] for row in found}
         if len(names) != len(found):

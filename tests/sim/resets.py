@@ -27,7 +27,7 @@ from tests.sim.sim_cluster import SimCluster
 from tests.sim.sim_controlled import SimNode
 from tests.sim.sim_history import History, Violation
 from tests.sim.sim_loop import SimClock, Stuck
-from tests.sim.sim_watch import tracebacks_fail
+from tests.sim.sim_node_checks import tracebacks_fail
 from tests.sim.transactions import main
 
 ROUNDS = 4

@@ -14,7 +14,7 @@ from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 
 _TOPIC: Final = 2
 _SETTING: Final = "retention.ms"
@@ -43,7 +43,7 @@ async def create_topic(
             if code in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 return
             client.history.counts[f"create: {errors.name_of(code)}"] += 1
-        except NotNow:
+        except RetriableFailure:
             pass
         await client.rest()
 
@@ -53,7 +53,7 @@ async def _code(client: Client, request: Any, version: int) -> int:
     try:
         answer = await client.ask(client.any_broker(), request, version)
     except KafkaError as error:
-        raise NotNow(str(error)) from None
+        raise RetriableFailure(str(error)) from None
     rows = answer.topics if isinstance(request, CreateTopicsRequest) else answer.responses
     return int(rows[0].error_code)
 
@@ -78,7 +78,7 @@ class Admin:
                     await self._delete(topics[draw.randrange(len(topics))])
                 else:
                     await self._configure(topics[draw.randrange(len(topics))])
-            except NotNow:
+            except RetriableFailure:
                 self.client.history.counts["admin: no answer"] += 1
             await self.client.rest(400)
 
@@ -87,13 +87,13 @@ class Admin:
         history, era = self.client.history, self.client.history.era
         try:
             code = await _code(self.client, request, version)
-        except NotNow:
+        except RetriableFailure:
             history.unsure.add(what)
             raise
         if era != history.era or code not in expected | {errors.NONE}:
             history.counts[f"admin: {errors.name_of(code)}"] += 1
             history.unsure.add(what)
-            raise NotNow(errors.name_of(code))
+            raise RetriableFailure(errors.name_of(code))
         return code
 
     async def _create(self) -> None:
@@ -153,5 +153,5 @@ async def judge(client: Client, address: tuple[str, int]) -> str | None:
             if found != value:
                 return f"I8: {address[0]}: {setting} of {name} is {found}, {value} was set"
     except KafkaError as error:
-        raise NotNow(str(error)) from None
+        raise RetriableFailure(str(error)) from None
     return None

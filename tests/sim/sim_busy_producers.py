@@ -7,9 +7,9 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from tests.sim.sim_client import NotNow
+from tests.sim.sim_client import RetriableFailure
 from tests.sim.sim_history import Violation
-from tests.sim.sim_session import ABORTED, COMMITTED, RETRIABLE, Lost, Session, Transaction
+from tests.sim.sim_session import ABORTED, COMMITTED, RETRIABLE, Session, SessionLost, Transaction
 
 PAUSE_MS = 40
 """Between two rounds of requests. Shorter pauses only make a seed slower."""
@@ -70,7 +70,7 @@ class IdempotentProducer:
         while True:
             try:
                 return await self.client.leader((self.topic, 0))
-            except NotNow:
+            except RetriableFailure:
                 await self.client.rest()
 
     async def _send(self, leader, producer_id, sequence, value):
@@ -108,7 +108,7 @@ class TransactionalProducer:
                     values.append(f"{self.topic}/{count}".encode())
                     await session.write(transaction, (self.topic, 0), values[-1:])
                 await session.end(transaction, commit=self.client.random.random() < 0.8)
-            except Lost:
+            except SessionLost:
                 session.producer, self.losses = None, self.losses + 1
             if transaction.outcome == COMMITTED:
                 self.acked.update(dict.fromkeys(values, begun_ms))

@@ -26,7 +26,7 @@ RETRY_MS = 100
 Address = tuple[str, int]
 
 
-class NotNow(Exception):
+class RetriableFailure(Exception):
     """Worth trying again: no leader, no broker that answers."""
 
 
@@ -74,7 +74,7 @@ class Client:
                 self.any_broker(), MetadataRequest(topics=[row], allow_auto_topic_creation=False), 12
             )
         except KafkaError as error:
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
         self._brokers = {broker.node_id: (broker.host, broker.port) for broker in answer.brokers}
         for found in answer.topics:
             self.topic_names[found.topic_id] = found.name or ""
@@ -92,7 +92,7 @@ class Client:
         address = self._brokers.get(self._leaders.get(key, -1))
         if address is None:
             self._leaders.pop(key, None)
-            raise NotNow(f"nobody leads {key}")
+            raise RetriableFailure(f"nobody leads {key}")
         return address
 
     def forget_leader(self, key: Key) -> None:
@@ -104,16 +104,16 @@ class Client:
             return await self.ask(address, request, version)
         except KafkaError as error:
             self.forget_leader(key)
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
 
     async def coordinator(self, group: str) -> Address:
         """The coordinator of a group. Raises NotNow."""
         try:
             answer = await self.ask(self.any_broker(), FindCoordinatorRequest(key=group), 3)
         except KafkaError as error:
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
         if answer.error_code:
-            raise NotNow(errors.name_of(answer.error_code))
+            raise RetriableFailure(errors.name_of(answer.error_code))
         return answer.host, answer.port
 
     def unexpected(self, what: str) -> None:
@@ -138,14 +138,14 @@ class Coordinator:
                 lookup = FindCoordinatorRequest(key_type=self._key_type, key=self._key)
                 found = await client.ask(client.any_broker(), lookup, 3)
                 if found.error_code:
-                    raise NotNow(errors.name_of(found.error_code))
+                    raise RetriableFailure(errors.name_of(found.error_code))
                 self._address = found.host, found.port
             node = next(m.node for m in client.cluster.machines.values() if m.name == self._address[0])
             self._sent_image = None if node is None else node.metadata.image
             return await client.ask(self._address, request, version, None if self._key_type else self)
         except KafkaError as error:
             self.forget()
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
 
     def forget(self) -> None:
         self._address = None

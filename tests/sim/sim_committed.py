@@ -6,7 +6,7 @@ from typing import Any
 
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.records import CONTROL_COMMIT, Batch, batches, control_type, iter_records
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_consumer import log_end
 from tests.sim.sim_history import Key
 
@@ -29,7 +29,7 @@ async def _fetch(client: Client, key: Key, offset: int, isolation_level: int, ma
     found = answer.responses[0].partitions[0] if answer.responses else None
     if found is None or found.error_code:
         client.forget_leader(key)
-        raise NotNow("nothing was read")
+        raise RetriableFailure("nothing was read")
     return found
 
 
@@ -44,7 +44,7 @@ class CommittedReader:
         while True:
             try:
                 await self.read()
-            except NotNow:
+            except RetriableFailure:
                 await self.client.rest()
 
     async def read(self) -> Any:
@@ -75,7 +75,7 @@ async def committed_rows(client: Client, key: Key) -> dict[int, bytes] | None:
     while offset < end:
         found = await _fetch(client, key, offset, 0)
         if not found.records:
-            raise NotNow(f"nothing at {offset} of {key}, whose end is {end}")
+            raise RetriableFailure(f"nothing at {offset} of {key}, whose end is {end}")
         for batch in batches(memoryview(found.records or b"")):
             if batch.is_control:
                 ended = open_.pop(batch.producer_id, {})

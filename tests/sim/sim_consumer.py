@@ -18,7 +18,7 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.records import batches, iter_records
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_history import Key
 
 _LATEST: Final = -1
@@ -51,10 +51,10 @@ async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -
     )
     answer = await client.ask_leader(key, address, request, 12)
     if answer.error_code:
-        raise NotNow(errors.name_of(answer.error_code))
+        raise RetriableFailure(errors.name_of(answer.error_code))
     data = answer.responses[0].partitions[0]
     if era != client.history.era:
-        raise NotNow("another era")
+        raise RetriableFailure("another era")
     if data.error_code == errors.OFFSET_OUT_OF_RANGE:
         ledger = client.history.ledger(key)
         if not client.history.era or offset <= ledger.end:
@@ -64,7 +64,7 @@ async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -
         client.forget_leader(key)
         if data.error_code not in _ELSEWHERE:
             client.unexpected(f"fetch of {key} from {offset}: {errors.name_of(data.error_code)}")
-        raise NotNow(errors.name_of(data.error_code))
+        raise RetriableFailure(errors.name_of(data.error_code))
     rows = [
         (record.offset, record.value or b"")
         for batch in batches(memoryview(data.records or b""))
@@ -78,7 +78,7 @@ async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -
     return rows
 
 
-class OutOfRange(NotNow):
+class OutOfRange(RetriableFailure):
     """The records that were to be read are gone, as the settings allow."""
 
 
@@ -96,7 +96,7 @@ async def log_end(client: Client, key: Key) -> int:
     found = answer.topics[0].partitions[0]
     if found.error_code or era != client.history.era:
         client.forget_leader(key)
-        raise NotNow(errors.name_of(found.error_code))
+        raise RetriableFailure(errors.name_of(found.error_code))
     ledger = client.history.ledger(key)
     if found.offset < at_least:
         ledger.fail("I5", f"the log's end is {found.offset}, it was {at_least}")
@@ -115,7 +115,7 @@ async def read_on(client: Client, key: Key) -> None:
                 await log_end(client, key)
         except OutOfRange:
             offset = 0
-        except NotNow:
+        except RetriableFailure:
             client.history.counts["fetch retries"] += 1
             await client.rest()
 
@@ -126,7 +126,7 @@ async def read_all(client: Client, key: Key) -> list[tuple[int, bytes]]:
     while (offset := rows[-1][0] + 1 if rows else 0) < end:
         more = await fetch(client, key, offset)
         if not more:
-            raise NotNow(f"nothing at {offset} of {key}, whose end is {end}")
+            raise RetriableFailure(f"nothing at {offset} of {key}, whose end is {end}")
         rows += more
     return rows
 
@@ -147,7 +147,7 @@ class Member:
                 keys = await self._join(address)
                 self.client.history.assigned(self.group, self._generation, self._member_id, keys)
                 await self._work(address, keys)
-            except NotNow:
+            except RetriableFailure:
                 self.client.history.counts["group retries"] += 1
                 await self.client.rest()
 
@@ -155,13 +155,13 @@ class Member:
         try:
             return await self.client.ask(address, request, version, self)
         except KafkaError as error:
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
 
     def _check(self, code: int) -> None:
         if code == errors.UNKNOWN_MEMBER_ID:
             self._member_id = ""
         if code:
-            raise NotNow(errors.name_of(code))
+            raise RetriableFailure(errors.name_of(code))
 
     async def _join(self, address: Any) -> list[Key]:
         """Become a member of the next generation; the partitions that are this one's. Raises NotNow."""

@@ -14,7 +14,7 @@ from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbea
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.kproto.uuids import uuid_text
-from tests.sim.sim_client import Client, Coordinator, NotNow
+from tests.sim.sim_client import Client, Coordinator, RetriableFailure
 from tests.sim.sim_consumer import Member
 from tests.sim.sim_group_ledger import GroupLedger
 from tests.sim.sim_history import Key
@@ -79,7 +79,7 @@ class ConsumerMembership(Partitions):
             self.drop()
             self._target, self.epoch, self._is_fenced, self._is_known = set(), 0, False, False
         if self.epoch == 0:
-            raise NotNow("not a member yet")
+            raise RetriableFailure("not a member yet")
         # While a heartbeat is on its way, the group may take away what the member is about to take over.
         if not self._is_asking and self.take(self.member_id, self._target):
             self._has_changed = True
@@ -90,7 +90,7 @@ class ConsumerMembership(Partitions):
                 self._is_asking = True
                 try:
                     await self._heartbeat()
-                except NotNow:
+                except RetriableFailure:
                     self._is_known = False
                 self._is_asking = False
             await self.client.rest(HEARTBEAT_MS)
@@ -116,7 +116,7 @@ class ConsumerMembership(Partitions):
             self.coordinator.forget()
             if code not in RETRIABLE:
                 self.client.unexpected(f"heartbeat of {self.member_id}: {errors.name_of(code)}")
-            raise NotNow(errors.name_of(code))
+            raise RetriableFailure(errors.name_of(code))
         self.epoch, self._is_known = response.member_epoch, True
         self.ledger.confirmed(self.member_id, owned, sent_ms)
         if response.assignment is not None:
@@ -132,7 +132,7 @@ class ConsumerMembership(Partitions):
         request = ConsumerGroupHeartbeatRequest(group_id=self.group, member_id=self.member_id, member_epoch=-1)
         try:
             await self.coordinator.ask(request, 1)
-        except NotNow:
+        except RetriableFailure:
             pass
 
     async def _by_id(self, keys: set[Key]) -> list[TopicPartitions]:
@@ -179,7 +179,7 @@ class ClassicMembership(Member, Partitions):
             if self._address is not None:
                 await self._heartbeat()
                 return
-        except NotNow:
+        except RetriableFailure:
             self.drop()
         self._address = None
         address = await self.client.coordinator(self.group)
@@ -205,5 +205,5 @@ class ClassicMembership(Member, Partitions):
         try:
             if self._address is not None:
                 await self._ask(self._address, LeaveGroupRequest(group_id=self.group, members=[row]), 3)
-        except NotNow:
+        except RetriableFailure:
             pass

@@ -13,12 +13,12 @@ from typing import Any
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
-from tests.sim.sim_client import Client, Coordinator, NotNow
+from tests.sim.sim_client import Client, Coordinator, RetriableFailure
 from tests.sim.sim_committed import CommittedReader
 from tests.sim.sim_group_ledger import GroupLedger
 from tests.sim.sim_history import Key
 from tests.sim.sim_membership import ClassicMembership, ConsumerMembership
-from tests.sim.sim_session import COMMITTED, RETRIABLE, Lost, Session, Transaction
+from tests.sim.sim_session import COMMITTED, RETRIABLE, Session, SessionLost, Transaction
 
 Membership = ConsumerMembership | ClassicMembership
 
@@ -59,7 +59,7 @@ async def committed_offsets(
     if any(codes):
         if errors.UNSTABLE_OFFSET_COMMIT not in codes:
             coordinator.forget()
-        raise NotNow(", ".join(map(errors.name_of, codes)))
+        raise RetriableFailure(", ".join(map(errors.name_of, codes)))
     offsets = {
         (topic.name, part.partition_index): max(part.committed_offset, 0)
         for topic in found.topics
@@ -67,7 +67,7 @@ async def committed_offsets(
     }
     if member is None and any(offset < least[key] for key, offset in offsets.items()) and coordinator.is_replaced():
         coordinator.forget()
-        raise NotNow("the coordinator has been replaced")
+        raise RetriableFailure("the coordinator has been replaced")
     for key, offset in offsets.items():
         ledger.fetched(key, offset, least[key])
     return offsets
@@ -131,9 +131,9 @@ class Processor:
                 await self._find_positions()
                 if not await self._process():
                     await self.client.rest(50)
-            except Lost:
+            except SessionLost:
                 self._session.producer = None
-            except NotNow:
+            except RetriableFailure:
                 await self.client.rest(50)
 
     def _note(self, *what: object) -> None:
@@ -232,6 +232,6 @@ class Processor:
     async def _code(self, request: Any) -> int:
         try:
             response = await self._group.ask(request, 5 if self._is_new else 4)
-        except NotNow:
+        except RetriableFailure:
             return errors.NETWORK_EXCEPTION
         return max(part.error_code for topic in response.topics for part in topic.partitions)

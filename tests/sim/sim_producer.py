@@ -16,7 +16,7 @@ from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.runtime.entropy import SeededEntropy
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_history import Key, Ledger
 
 _VERSION: Final = 9
@@ -99,7 +99,7 @@ class Producer:
                 while len(self._waiting) < self.window and not self.is_ending:
                     self._add()
                 await self._send()
-            except NotNow:
+            except RetriableFailure:
                 self.client.history.counts["produce retries"] += 1
                 await self.client.rest()
             if not self.is_ending:
@@ -111,9 +111,9 @@ class Producer:
             request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=60000, producer_epoch=-1)
             answer = await client.ask(client.any_broker(), request, 4)
         except KafkaError as error:
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
         if answer.error_code:
-            raise NotNow(errors.name_of(answer.error_code))
+            raise RetriableFailure(errors.name_of(answer.error_code))
         self._producer_id, self._epoch = answer.producer_id, answer.producer_epoch
         self._sequence = 0
         self._has_begun = self._has_begun_late = False
@@ -147,7 +147,7 @@ class Producer:
                 continue
             problem = self._answered(batch, answer, era, problem) or problem
         if problem:
-            raise NotNow(problem)
+            raise RetriableFailure(problem)
 
     async def _ask(self, address: Any, batch: _Batch) -> Any:
         now_ms = self.client.cluster.time_ms

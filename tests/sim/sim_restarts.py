@@ -17,7 +17,7 @@ from klamm.kproto.schema import Message
 from tests.sim.sim_client import Client
 from tests.sim.sim_cluster import CLUSTER_ID, CONTROLLER_PORT, DATA, MORE_DATA, Machine, SimCluster
 from tests.sim.sim_history import History
-from tests.sim.sim_watch import Watch
+from tests.sim.sim_node_checks import NodeChecker
 
 if TYPE_CHECKING:
     from tests.sim.nodes import World
@@ -59,7 +59,7 @@ class Voters:
 
     async def _step(self, count: int) -> list[Machine] | None:
         """One change towards that many voters. Returns them if there are that many."""
-        leader = self._cluster.machines.get(Watch(self._cluster).controller_id() or 0)
+        leader = self._cluster.machines.get(NodeChecker(self._cluster).controller_id() or 0)
         if leader is None or leader.node is None:
             return None
         ids = leader.node.metadata.log.raft.voters.ids

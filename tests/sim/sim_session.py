@@ -13,7 +13,7 @@ from klamm.kproto.messages.end_txn import EndTxnRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from tests.sim.sim_client import Client, Coordinator, NotNow
+from tests.sim.sim_client import Client, Coordinator, RetriableFailure
 from tests.sim.sim_history import Key
 
 COMMITTED, ABORTED, UNKNOWN = "committed", "aborted", "unknown"
@@ -49,7 +49,7 @@ _LOST: Final = {
 """The transaction has timed out, or cannot continue."""
 
 
-class Lost(Exception):
+class SessionLost(Exception):
     """The producer must initialize again."""
 
 
@@ -134,7 +134,7 @@ class Session:
             try:
                 response = await self.client.ask(await self.client.leader(key), request, 12 if self.is_new else 11)
                 code = response.responses[0].partition_responses[0].error_code
-            except (KafkaError, NotNow):
+            except (KafkaError, RetriableFailure):
                 code = errors.NETWORK_EXCEPTION
             if code == errors.DUPLICATE_SEQUENCE_NUMBER:
                 return
@@ -156,7 +156,7 @@ class Session:
         while True:
             try:
                 response = await self.coordinator.ask(request, 5 if self.is_new else 3)
-            except NotNow:
+            except RetriableFailure:
                 may_be_decided = True
             else:
                 code = response.error_code
@@ -177,7 +177,7 @@ class Session:
         """Raises Lost if the producer must initialize again; any other error is a failure of the run."""
         if code in _LOST:
             self.client.history.counts[f"{what}: {errors.name_of(code)}"] += 1
-            raise Lost
+            raise SessionLost
         if code:
             self.client.unexpected(f"{self.name}, {what}: {errors.name_of(code)}")
 
@@ -188,7 +188,7 @@ class Session:
                 response = await self.coordinator.ask(request, version)
                 if getattr(response, "error_code", errors.NONE) not in RETRIABLE:
                     return response
-            except NotNow:
+            except RetriableFailure:
                 pass
             await self._rest()
 

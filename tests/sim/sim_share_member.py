@@ -13,7 +13,7 @@ from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from klamm.kproto.records import batches, iter_records
 from klamm.kproto.uuids import uuid_text
-from tests.sim.sim_client import Address, Client, Coordinator, NotNow
+from tests.sim.sim_client import Address, Client, Coordinator, RetriableFailure
 from tests.sim.sim_history import Key, Violation
 
 _ACCEPT: Final = 1
@@ -63,7 +63,7 @@ class ShareMember:
                     await self._work(key)
                 if draw.random() < 0.01:
                     self._rejoin()
-            except NotNow:
+            except RetriableFailure:
                 await self.client.rest()
             await self.client.rest(30)
 
@@ -79,7 +79,7 @@ class ShareMember:
             self._rejoin()
         if response.error_code:
             self._coordinator.forget()
-            raise NotNow(errors.name_of(response.error_code))
+            raise RetriableFailure(errors.name_of(response.error_code))
         self._epoch = response.member_epoch
         if response.assignment is not None:
             rows = response.assignment.topic_partitions
@@ -93,10 +93,10 @@ class ShareMember:
             response = await self.client.ask(address, request, 1)
         except KafkaError as error:
             self._sessions.pop(address, None)
-            raise NotNow(str(error)) from None
+            raise RetriableFailure(str(error)) from None
         if response.error_code:
             self._sessions.pop(address, None)
-            raise NotNow(errors.name_of(response.error_code))
+            raise RetriableFailure(errors.name_of(response.error_code))
         self._sessions[address] = epoch + 1
         return response
 
@@ -135,7 +135,7 @@ class ShareMember:
             # A partition may have another leader by now: the next session begins without it.
             self._sessions.pop(address, None)
             self.client.forget_leader(key)
-            raise NotNow(errors.name_of(failed))
+            raise RetriableFailure(errors.name_of(failed))
 
     def _deliver(self, key: Key, data: Any, acquired: list[tuple[int, int]], asked_ms: float) -> None:
         for batch in batches(memoryview(data or b"")):

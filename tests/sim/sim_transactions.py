@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.sim.sim_client import Client
 from tests.sim.sim_history import Key
-from tests.sim.sim_session import Lost, Session, Transaction
+from tests.sim.sim_session import Session, SessionLost, Transaction
 
 
 class TransactionalProducer:
@@ -27,7 +27,7 @@ class TransactionalProducer:
             try:
                 await self._write(transaction)
                 await session.end(transaction, commit=self.client.random.random() < 0.75)
-            except Lost:
+            except SessionLost:
                 session.producer = None
             self.client.history.counts[f"transactions {transaction.outcome}"] += 1
             await self.client.rest(50)

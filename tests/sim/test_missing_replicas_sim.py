@@ -23,7 +23,7 @@ PARTITION = f"{DATA}/t-0"
 NO_ELR = {"eligible.leader.replicas.version": 0}
 
 
-class Three:
+class ThreeNodes:
     """Three nodes with a record in t-0, which all have."""
 
     def __init__(self, levels: dict[str, int] | None = None, has_dynamic_voters: bool = False, **settings: str) -> None:
@@ -81,7 +81,7 @@ class Three:
 @pytest.mark.parametrize(("is_clean", "levels"), [(True, None), (False, None), (True, NO_ELR)], ids=str)
 @pytest.mark.slow
 def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, levels: Any) -> None:
-    three = Three(levels, **{"min.insync.replicas": "1"})
+    three = ThreeNodes(levels, **{"min.insync.replicas": "1"})
 
     async def scenario() -> None:
         await end(three.all, is_clean=is_clean)
@@ -97,7 +97,7 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
 @pytest.mark.parametrize("levels", [None, NO_ELR], ids=str)
 @pytest.mark.slow
 def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, levels: Any) -> None:
-    three = Three(levels)
+    three = ThreeNodes(levels)
 
     async def scenario() -> None:
         await end(three.all, is_clean=True)
@@ -126,7 +126,7 @@ def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, l
 
 
 def test_a_log_directory_is_left_out_on_all_nodes() -> None:
-    three = Three(**{"log.dirs": f"{MORE_DATA},{DATA}", "metadata.log.dir": DATA})
+    three = ThreeNodes(**{"log.dirs": f"{MORE_DATA},{DATA}", "metadata.log.dir": DATA})
 
     async def scenario() -> None:
         await end(three.all, is_clean=True)
@@ -146,7 +146,7 @@ def test_a_log_directory_is_left_out_on_all_nodes() -> None:
 
 @pytest.mark.posix("a path in memory would get a drive")
 def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
-    three = Three(**{"metadata.log.dir": MORE_DATA})
+    three = ThreeNodes(**{"metadata.log.dir": MORE_DATA})
 
     async def scenario() -> None:
         await end(three.all, is_clean=True)
@@ -165,7 +165,7 @@ def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
 
 
 def test_the_metadata_log_of_one_node_is_fetched_again() -> None:
-    three = Three()
+    three = ThreeNodes()
 
     async def scenario() -> None:
         await end(three.all, is_clean=True)
@@ -178,7 +178,7 @@ def test_the_metadata_log_of_one_node_is_fetched_again() -> None:
 
 @pytest.mark.posix("a path in memory would get a drive")
 def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
-    three = Three()
+    three = ThreeNodes()
 
     async def scenario() -> None:
         await end(three.all, is_clean=True)
@@ -197,7 +197,7 @@ def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
 @pytest.mark.parametrize("is_clean", [True, False])
 @pytest.mark.posix("a path in memory would get a drive")
 def test_the_only_voter_that_once_was_not_keeps_its_partitions(is_clean: bool) -> None:
-    three = Three(has_dynamic_voters=True)
+    three = ThreeNodes(has_dynamic_voters=True)
 
     async def scenario() -> None:
         (voter,) = await Voters(three.cluster, three.history, random.Random(1)).change_to(1)

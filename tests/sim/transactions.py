@@ -20,7 +20,7 @@ from typing import Any
 
 from compat.harness.counts import at_least_one
 from tests.sim import nodes
-from tests.sim.sim_client import Client, NotNow
+from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_committed import CommittedReader, committed_rows
 from tests.sim.sim_history import Key, Violation
 from tests.sim.sim_session import ABORTED, COMMITTED, Transaction
@@ -106,7 +106,7 @@ class TransactionWorld(nodes.World):
                 rows = await committed_rows(judge, key)
                 if rows is not None:
                     return rows
-            except NotNow:
+            except RetriableFailure:
                 pass
             await judge.rest()
 

@@ -11,7 +11,7 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from tools.release import trial
+from tools.release import installed_broker
 from tools.release.programs import Failed, uv
 from tools.release.pythons import VERSIONS, NoPython, Platform, python
 from tools.release.wheels import build_all
@@ -32,8 +32,8 @@ def cell(platform: Platform, version: str, wheel: Path, work: Path) -> tuple[str
         uv("pip", "install", "-r", "-", *target, "--only-binary", ":all:", "--target", work / "packages", text=pins)
         level = "installed"
         klamm = (*python(platform, version).command, "-S", "-m", "klamm")
-        with trial.broker(klamm, work / "broker", env={"PYTHONPATH": str(work / "packages")}) as ready:
-            trial.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
+        with installed_broker.broker(klamm, work / "broker", env={"PYTHONPATH": str(work / "packages")}) as ready:
+            installed_broker.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
         level, is_best = "**run**", True
     except NoPython as reason:
         print(f"{platform}, Python {version} is not run: {reason}", file=sys.stderr)

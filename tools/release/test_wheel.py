@@ -18,7 +18,7 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 from compat.harness.kafka_jars import ROOT
-from tools.release import trial, wheels
+from tools.release import installed_broker, wheels
 from tools.release.programs import Failed, run, uv
 from tools.release.pythons import PLATFORMS, VERSIONS, python, this_platform
 
@@ -79,8 +79,8 @@ def test_the_lower_bounds_are_installed(wheel: Path, programs: Path) -> None:
 
 
 def test_compressions_and_progress(programs: Path, tmp_path: Path) -> None:
-    with trial.broker([programs / "klamm"], tmp_path / "broker") as ready:
-        trial.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
+    with installed_broker.broker([programs / "klamm"], tmp_path / "broker") as ready:
+        installed_broker.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
         assert ready["cluster_id"] in run(programs / "klamm", "cluster", "status", "-b", ready["bootstrap_servers"])
     terminal, errors = pty.openpty()
     try:
@@ -95,14 +95,16 @@ def test_compressions_and_progress(programs: Path, tmp_path: Path) -> None:
 
 def test_compressions_without_their_usual_libraries(wheel: Path, tmp_path: Path) -> None:
     programs = install_lowest(wheel, tmp_path / "venv", without=("lz4", "zstandard", "crc32c", "uvloop"))
-    with trial.broker([programs / "klamm"], tmp_path / "broker") as ready:
-        trial.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
+    with installed_broker.broker([programs / "klamm"], tmp_path / "broker") as ready:
+        installed_broker.send_all_compressions({"bootstrap.servers": ready["bootstrap_servers"]})
 
 
 def test_tokens_key_stores_and_principal_rules(programs: Path, tmp_path: Path) -> None:
     """klamm's commands read the PKCS12 stores of the preset. Only its rule makes the certificate that of `admin`."""
     for kinds in ("tls,oauth,acl", "mtls,acl"):
-        with trial.broker([programs / "klamm"], tmp_path / kinds, "--secure", kinds, "--registry", "0") as ready:
+        with installed_broker.broker(
+            [programs / "klamm"], tmp_path / kinds, "--secure", kinds, "--registry", "0"
+        ) as ready:
             secure = tmp_path / kinds / "klamm-secure"
             client = ("-b", ready["bootstrap_servers"], "--command-config", secure / "client.properties")
             run(programs / "klamm", "topics", "create", "orders", *client)
@@ -120,7 +122,7 @@ def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
         "jsonschema": '{"properties": {"price": {"$ref": "#/definitions/any"}}, "definitions": {"any": {}}}',
     }
     value = {"price": {"units": 5}}
-    with trial.broker([programs / "klamm"], tmp_path / "broker", "--registry", "0", "--rest", "0") as ready:
+    with installed_broker.broker([programs / "klamm"], tmp_path / "broker", "--registry", "0", "--rest", "0") as ready:
         for kind, schema in schemas.items():
             body = json.dumps({"value_schema": schema, "records": [{"value": value}]}).encode()
             address, headers = (

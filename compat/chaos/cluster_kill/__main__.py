@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from compat.chaos.command import carry_out, cluster_of, parser_with
+from compat.chaos.command import cluster_of, parser_with, run_and_report
 from compat.chaos.load import ClusterLoad
 from compat.chaos.loop import Row, distributions, ms_between, run_rounds
 from compat.harness.cluster_view import active_controller
@@ -77,7 +77,7 @@ def main() -> int:
     options = parser.parse_args()
     cluster = cluster_of(options.target, controllers=options.controllers)
     faults = (options.fault,) if options.fault else (KILL, PAUSE)
-    return carry_out(
+    return run_and_report(
         cluster, lambda: run(ClusterLoad(cluster, options.rate), options.rounds, options.seed, faults), options
     )
 

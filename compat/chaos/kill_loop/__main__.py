@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 
-from compat.chaos.command import broker_of, carry_out, parser_with
+from compat.chaos.command import broker_of, parser_with, run_and_report
 from compat.chaos.load import BrokerLoad
 from compat.chaos.loop import Broker, Row, kills, run_rounds
 
@@ -26,7 +26,7 @@ def run(broker: Broker, load: BrokerLoad, rounds: int, seed: int) -> Row:
 def main() -> int:
     options = parser_with(__doc__, rounds=20, rate=3000, seed=1, json=None).parse_args()
     broker = broker_of(options.target)
-    return carry_out(
+    return run_and_report(
         broker, lambda: run(broker, BrokerLoad(broker.bootstrap, options.rate), options.rounds, options.seed), options
     )
 

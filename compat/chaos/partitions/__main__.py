@@ -11,11 +11,11 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from compat.chaos.command import carry_out, cluster_of, parser_with
+from compat.chaos.command import cluster_of, parser_with, run_and_report
 from compat.chaos.load import SETTINGS
 from compat.chaos.loop import Row, distributions, ms_between, run_rounds
 from compat.chaos.partitions.metadata_load import MetadataLoad
-from compat.chaos.partitions.network import Lost, Network, between, missing
+from compat.chaos.partitions.network import BrokenLink, Network, between, missing
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import active_controller
 
@@ -24,27 +24,27 @@ DURATION_S = (3.0, 12.0)
 # With Kafka's 30 s a follower that is cut from its leader alone would hold up writes for as long.
 PARTITION_SETTINGS: Mapping[str, str] = {**SETTINGS, "replica.lag.time.max.ms": "5000"}
 
-Cut = Callable[[int, Sequence[int]], list[Lost]]
+Cut = Callable[[int, Sequence[int]], list[BrokenLink]]
 """One node and the others -> the packets that get lost."""
 
 
-def _isolated(node: int, others: Sequence[int]) -> list[Lost]:
+def _isolated(node: int, others: Sequence[int]) -> list[BrokenLink]:
     return between([node], others) + between(others, [node])
 
 
-def _mute(node: int, others: Sequence[int]) -> list[Lost]:
+def _mute(node: int, others: Sequence[int]) -> list[BrokenLink]:
     return between([node], others)
 
 
-def _deaf(node: int, others: Sequence[int]) -> list[Lost]:
+def _deaf(node: int, others: Sequence[int]) -> list[BrokenLink]:
     return between(others, [node])
 
 
-def _without_controllers(node: int, others: Sequence[int]) -> list[Lost]:
+def _without_controllers(node: int, others: Sequence[int]) -> list[BrokenLink]:
     return [lost for lost in between([node], others) if lost.to_controller]
 
 
-def _two_apart(node: int, others: Sequence[int]) -> list[Lost]:
+def _two_apart(node: int, others: Sequence[int]) -> list[BrokenLink]:
     return _isolated(node, others[:1])
 
 
@@ -121,7 +121,7 @@ def main() -> int:
         return 2
     with Network(NODES) as network:
         cluster, cuts = cluster_in(network, options.target), options.cut or list(CUTS)
-        return carry_out(
+        return run_and_report(
             cluster, lambda: run(cluster, network, options.rounds, options.seed, options.rate, cuts), options
         )
 

@@ -60,7 +60,7 @@ class History:
             ]
 
 
-class Changer(threading.Thread):
+class TopicChanger(threading.Thread):
     """Creates and deletes topics by one node, one at a time."""
 
     def __init__(self, address: str, names: Sequence[str], history: History, seed: int) -> None:
@@ -114,7 +114,7 @@ class MetadataLoad(ClusterLoad):
         self._names = [f"made-{self._round}-{name}" for name in range(NAMES)]
         self._history = History()
         self._changers = [
-            Changer(address, self._names, self._history, self._entropy.randrange(1 << 30))
+            TopicChanger(address, self._names, self._history, self._entropy.randrange(1 << 30))
             for address in self.addresses()
         ]
         for changer in self._changers:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from types import TracebackType
 from typing import NamedTuple, Self
 
-from compat.harness.cluster import Place
+from compat.harness.cluster import NodeLocation
 
 _NOBODY = "02:00:00:00:00:01"
 _DEVICE = "eth0"
@@ -38,7 +38,7 @@ def missing() -> list[str]:
     return []
 
 
-class Lost(NamedTuple):
+class BrokenLink(NamedTuple):
     """Packets of one node to an address of another one: that of its controller, or the one for all else."""
 
     sender: int
@@ -46,10 +46,10 @@ class Lost(NamedTuple):
     to_controller: bool
 
 
-def between(senders: Iterable[int], receivers: Iterable[int]) -> list[Lost]:
+def between(senders: Iterable[int], receivers: Iterable[int]) -> list[BrokenLink]:
     """Everything that these send to those."""
     receivers = list(receivers)
-    return [Lost(a, b, kind) for a in senders for b in receivers if a != b for kind in (False, True)]
+    return [BrokenLink(a, b, kind) for a in senders for b in receivers if a != b for kind in (False, True)]
 
 
 class Network:
@@ -61,11 +61,11 @@ class Network:
         self._subnet = _free_subnet()
         self._bridge = f"klamm-{self._mark}"
         self._addresses_of_hardware: dict[int, str] = {}
-        self.lost: list[Lost] = []
+        self.lost: list[BrokenLink] = []
 
-    def place(self, node: int) -> Place:
+    def place(self, node: int) -> NodeLocation:
         """Where a node runs."""
-        return Place(self._address(node, False), self._address(node, True), self._namespace(node))
+        return NodeLocation(self._address(node, False), self._address(node, True), self._namespace(node))
 
     def up(self) -> None:
         _run("ip", "link", "add", self._bridge, "type", "bridge")
@@ -96,7 +96,7 @@ class Network:
             subprocess.run(["ip", "netns", "del", self._namespace(node)], capture_output=True, check=False)
         subprocess.run(["ip", "link", "del", self._bridge], capture_output=True, check=False)
 
-    def lose(self, packets: Iterable[Lost]) -> None:
+    def lose(self, packets: Iterable[BrokenLink]) -> None:
         """From now on these packets get lost."""
         for lost in packets:
             self._set_way(lost, _NOBODY)
@@ -140,7 +140,7 @@ class Network:
             time.sleep(_LINK_PAUSE_S)
         raise RuntimeError(f"the links of {self._bridge} do not come up")
 
-    def _set_way(self, lost: Lost, hardware: str) -> None:
+    def _set_way(self, lost: BrokenLink, hardware: str) -> None:
         address = self._address(lost.receiver, lost.to_controller)
         self._inside(lost.sender, "neigh", "replace", address, "lladdr", hardware, "nud", "permanent", "dev", _DEVICE)
 

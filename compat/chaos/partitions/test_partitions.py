@@ -11,7 +11,7 @@ import pytest
 
 from compat.chaos.partitions.__main__ import CUTS, NODES, cluster_in, run
 from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation, is_linearizable
-from compat.chaos.partitions.network import Lost, Network, between, missing
+from compat.chaos.partitions.network import BrokenLink, Network, between, missing
 from compat.harness.cluster import ClusterTarget
 
 needs_network = pytest.mark.skipif(bool(missing()), reason=f"no partitions here: {'; '.join(missing())}")
@@ -100,7 +100,7 @@ def test_packets_get_lost_one_way_and_arrive_again(network: Network) -> None:
     assert can_reach(network, 1, 3)
     network.heal()
     assert can_reach(network, 1, 2)
-    network.lose([Lost(3, 1, True)])
+    network.lose([BrokenLink(3, 1, True)])
     assert not can_reach(network, 3, 1, to_controller=True)
     assert can_reach(network, 3, 1)
 

@@ -12,7 +12,7 @@ from functools import partial
 
 from confluent_kafka import KafkaError, KafkaException
 
-from compat.chaos.command import carry_out, cluster_of, parser_with
+from compat.chaos.command import cluster_of, parser_with, run_and_report
 from compat.chaos.load import GROUP, OTHER_GROUP, ClusterLoad
 from compat.chaos.loop import Row, ms_between, run_rounds
 from compat.chaos.workers import KafkaPythonGroup, LibrdkafkaGroup
@@ -71,7 +71,7 @@ def main() -> int:
     parser.add_argument("--times", type=at_least_one, default=1, help="how often each broker is restarted")
     options = parser.parse_args()
     cluster = cluster_of(options.target, controllers=options.controllers)
-    return carry_out(cluster, lambda: run(strict_load(cluster, options.rate), options.times), options)
+    return run_and_report(cluster, lambda: run(strict_load(cluster, options.rate), options.times), options)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from compat.chaos import load
-from compat.chaos.command import broker_of, carry_out, cluster_of, parser_with
+from compat.chaos.command import broker_of, cluster_of, parser_with, run_and_report
 from compat.chaos.loop import Broker, Fault, Row, kills, run_rounds
 from compat.chaos.transaction_kills.workload import OUTPUT, TransactionLoad
 from compat.harness.cluster import ClusterTarget
@@ -70,9 +70,13 @@ def main() -> int:
     options = parser.parse_args()
     if options.nodes == 1:
         broker = broker_of(options.target)
-        return carry_out(broker, lambda: {"nodes": 1} | run_on_broker(broker, options.rounds, options.seed), options)
+        return run_and_report(
+            broker, lambda: {"nodes": 1} | run_on_broker(broker, options.rounds, options.seed), options
+        )
     cluster = cluster_of(options.target, SETTINGS)
-    return carry_out(cluster, lambda: {"nodes": 3} | run_on_cluster(cluster, options.rounds, options.seed), options)
+    return run_and_report(
+        cluster, lambda: {"nodes": 3} | run_on_cluster(cluster, options.rounds, options.seed), options
+    )
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ from aiokafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitio
 from aiokafka.errors import KafkaError
 from aiokafka.structs import OffsetAndMetadata
 
-from compat.clients.scripted import Outcomes, tell
+from compat.clients.scripted import Outcomes, print_outcomes
 
 Step = Callable[[], Awaitable[Any]]
 CODECS = (None, "gzip", "snappy", "lz4", "zstd")
@@ -364,4 +364,4 @@ def run(bootstrap: str, name: str) -> Outcomes:
 
 
 if __name__ == "__main__":
-    tell(run(*sys.argv[1:]))
+    print_outcomes(run(*sys.argv[1:]))

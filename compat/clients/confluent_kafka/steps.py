@@ -24,7 +24,7 @@ from confluent_kafka.admin import (
 )
 from confluent_kafka.cimpl import NewPartitions, NewTopic
 
-from compat.clients.scripted import Outcomes, tell
+from compat.clients.scripted import Outcomes, print_outcomes
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 TIMEOUT_S = 30.0
@@ -467,4 +467,4 @@ def run(bootstrap: str, name: str) -> Outcomes:
 
 
 if __name__ == "__main__":
-    tell(run(*sys.argv[1:]))
+    print_outcomes(run(*sys.argv[1:]))

@@ -17,7 +17,7 @@ import tempfile
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from compat.clients.allow_list import Lists, held
+from compat.clients.allow_list import Lists, run_and_check
 from compat.clients.suites import Result
 from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock
 from klamm.kproto.release import KAFKA_VERSION
@@ -79,7 +79,7 @@ def main() -> int:
     def some(names: Collection[str] | None) -> Result:
         return first if first is not None and names is wanted else run(options.target, options.pytest, names)
 
-    return held("kafka_python_integration", VERSION, options.target, LISTS, some, wanted)
+    return run_and_check("kafka_python_integration", VERSION, options.target, LISTS, some, wanted)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ lists.
     python -m compat.sarama.functional --target klamm|kafka [--short] [--run REGEX] [--log FILE]
 
 The tests and toxiproxy are downloaded from the Go module proxy and run unchanged. The tests expect brokers at
-127.0.0.1:29091 to 29095, and a `docker` command that stops and starts them. `surroundings.py` provides both.
+127.0.0.1:29091 to 29095, and a `docker` command that stops and starts them. `functional_environment.py` provides both.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ import tempfile
 from collections.abc import Collection
 from pathlib import Path
 
-from compat.clients.allow_list import Lists, held
+from compat.clients.allow_list import Lists, run_and_check
 from compat.clients.drive.build import go_test_binary, go_tool
-from compat.clients.sarama.surroundings import CLUSTERS, Surroundings
+from compat.clients.sarama.functional_environment import CLUSTERS, FunctionalEnvironment
 from compat.clients.suites import Result
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
@@ -74,7 +74,7 @@ def run(cluster: KlammCluster | KafkaCluster, pattern: str, log: Path) -> Result
     """The tests whose names match, on a cluster of their own."""
     tests = go_test_binary(HERE, "github.com/IBM/sarama", "functional")
     with tempfile.TemporaryDirectory(prefix="compat-sarama-") as folder, cluster:
-        with Surroundings(cluster, go_tool(TOXIPROXY), Path(folder)) as around:
+        with FunctionalEnvironment(cluster, go_tool(TOXIPROXY), Path(folder)) as around:
             environment = os.environ | around.environment | {"KAFKA_VERSION": KAFKA_VERSION}
             with open(log, "ab") as output:
                 start = output.tell()
@@ -93,7 +93,7 @@ def chosen(names: Collection[str]) -> str:
 
 def check(target: str, names: Collection[str], log: Path) -> int:
     """Run the named tests and hold them to the lists; the status."""
-    return held(
+    return run_and_check(
         "sarama", VERSION, target, LISTS,
         lambda some: run(CLUSTERS[target](), chosen(names if some is None else some), log), names,
     )  # fmt: skip

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from compat.clients.java.tools import TOOL_TIMEOUT_S, Run, Tools
-from compat.clusters.cluster_tools.normal import Names, normal
+from compat.clusters.cluster_tools.normalizing import Names, normalize
 from compat.harness.cluster import ClusterTarget
 from compat.harness.waiting import wait_until
 
@@ -85,9 +85,9 @@ class Scenario:
             for pattern, instead in (hide or {}).items():
                 shown = re.sub(pattern, instead, shown)
             through = " (at the controllers)" if via == CONTROLLERS else ""
-            out = normal(run.out, names, hide)
+            out = normalize(run.out, names, hide)
             return Step(
-                shown + through, run.status, tuple(sorted(out)) if any_order else out, normal(run.err, names, hide)
+                shown + through, run.status, tuple(sorted(out)) if any_order else out, normalize(run.err, names, hide)
             )
 
         began = time.monotonic()
@@ -109,11 +109,11 @@ class Scenario:
     def note(self, line: str, run: Run, out: str) -> None:
         """Note what a tool printed in a form of the scenario's own."""
         names = Names(self.cluster, self.directory)
-        self.steps.append(Step(line, run.status, normal(out, names), normal(run.err, names)))
+        self.steps.append(Step(line, run.status, normalize(out, names), normalize(run.err, names)))
 
     def found(self, line: str, out: str) -> None:
         """Note what was found in files: there is no status."""
-        self.steps.append(Step(line, None, normal(out, Names(self.cluster, self.directory)), ()))
+        self.steps.append(Step(line, None, normalize(out, Names(self.cluster, self.directory)), ()))
 
     def settle(self, what: str, is_so: Callable[[], bool]) -> None:
         """Wait for the cluster."""

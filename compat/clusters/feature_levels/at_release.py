@@ -82,7 +82,7 @@ class KlammAt(PlainKlamm):
         super().launch()
 
 
-class Written(NamedTuple):
+class WrittenRecord(NamedTuple):
     """One record of the metadata log. `level`: the metadata.version at which it was written."""
 
     level: int
@@ -130,7 +130,7 @@ def _update(run: Run, levels: dict[str, int], how: int = UPGRADE) -> None:
         raise RuntimeError(f"{run.target.name}: error {response.error_code}, {response.error_message}")
 
 
-def written(target: Target) -> Iterator[Written]:
+def written(target: Target) -> Iterator[WrittenRecord]:
     """The records in a stopped node's metadata log, except no-ops."""
     level, topics = 0, 0
     names: dict[str, str] = {}
@@ -139,7 +139,7 @@ def written(target: Target) -> Iterator[Written]:
             topics += 1
             names[to_json(record, 0, True)["topicId"]] = f"topic {topics}"
         if not isinstance(record, (NoOpRecord, ProducerIdsRecord)):
-            yield Written(level, type(record).__name__, version, _form(record, version, names))
+            yield WrittenRecord(level, type(record).__name__, version, _form(record, version, names))
         if isinstance(record, FeatureLevelRecord) and record.name == METADATA_VERSION:
             level = record.feature_level
 
@@ -156,17 +156,17 @@ def _log(target: Target) -> Iterator[tuple[Message, int]]:
                 yield from (decode_record(row.value) for row in records.iter_records(batch))
 
 
-def of_the_scenario(rows: list[Written]) -> list[Written]:
+def scenario_records(rows: list[WrittenRecord]) -> list[WrittenRecord]:
     """The records that result from requests, in their order. Changes of several partitions can have any order."""
     own = {cls.__name__ for cls in _ONE_OF_THE_NODE}
-    found: list[Written] = []
+    found: list[WrittenRecord] = []
     for name, group in groupby((row for row in rows if row.name not in own), lambda row: row.name):
         together = list(group)
         found += sorted(together) if name == PartitionChangeRecord.__name__ else together
     return found
 
 
-def of_the_node(rows: list[Written]) -> set[tuple[int, str, int]]:
+def node_records(rows: list[WrittenRecord]) -> set[tuple[int, str, int]]:
     """The other records: their levels, names and versions."""
     own = {cls.__name__ for cls in _ONE_OF_THE_NODE}
     return {(row.level, row.name, row.version) for row in rows if row.name in own}

@@ -30,7 +30,7 @@ from compat.clusters.feature_levels.two_nodes import (
 from compat.harness.cluster import NodeTarget
 from compat.harness.releases import RELEASES, ReleaseTarget
 from compat.harness.waiting import wait_until
-from compat.storage.place import Place
+from compat.storage.directory import SharedDirectory
 from klamm.metadata.features import default_levels, metadata_version_of
 
 pytestmark = pytest.mark.needs("java", "mvn")
@@ -80,7 +80,7 @@ def _replace(kind: str, release: str, first: First, second: NodeTarget, produced
     """Stop the cluster, and have the other kind go on with the directory of its first node."""
     second.stop()
     first.stop()
-    place = Place(first.directory, (first.port, first.controller_port))
+    place = SharedDirectory(first.directory, (first.port, first.controller_port))
     place.jars = RELEASES[release].jars
     successor = place.start(kind)
     try:

@@ -16,12 +16,12 @@ from compat.clients.java.tools import Cli, Run, Tools
 from compat.clusters.feature_levels.at_release import (
     KafkaAt,
     KlammAt,
-    Written,
+    WrittenRecord,
     down_scenario,
     metadata_records,
-    of_the_node,
-    of_the_scenario,
+    node_records,
     scenario,
+    scenario_records,
     written,
 )
 from compat.harness import kafka_jars
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.needs("java", "mvn")
 _TOOL = "kafka-features"
 
 
-def _lived(target: KafkaAt | KlammAt, tell: Callable[[Scenario], None]) -> list[Written]:
+def _lived(target: KafkaAt | KlammAt, tell: Callable[[Scenario], None]) -> list[WrittenRecord]:
     """What a node wrote over two lives."""
     try:
         target.start()
@@ -54,15 +54,15 @@ def _lived(target: KafkaAt | KlammAt, tell: Callable[[Scenario], None]) -> list[
         target.remove()
 
 
-def _both(release: str, tell: Callable[[Scenario], None]) -> tuple[list[Written], list[Written]]:
+def _both(release: str, tell: Callable[[Scenario], None]) -> tuple[list[WrittenRecord], list[WrittenRecord]]:
     with ThreadPoolExecutor(2) as pool:
         ours, kafkas = pool.map(lambda target: _lived(target, tell), (KlammAt(release), KafkaAt(release)))
     return ours, kafkas
 
 
-def _compare(ours: list[Written], kafkas: list[Written]) -> None:
-    assert of_the_scenario(ours) == of_the_scenario(kafkas)
-    assert of_the_node(ours) == of_the_node(kafkas)
+def _compare(ours: list[WrittenRecord], kafkas: list[WrittenRecord]) -> None:
+    assert scenario_records(ours) == scenario_records(kafkas)
+    assert node_records(ours) == node_records(kafkas)
 
 
 @pytest.mark.parametrize(("release", "level"), [("4.0", 25), ("4.0-IV0", 22), ("4.1", 27), ("4.2", 29)])

@@ -11,7 +11,7 @@ from pathlib import Path
 from compat.apps.streams.suite import JARS
 from compat.chaos.loop import Row
 from compat.clients.java.jvm import compiled
-from compat.clusters.hand_over.experience import Experience
+from compat.clusters.hand_over.client_impact import ClientImpact
 from compat.clusters.hand_over.nodes import PATIENCE_S
 from compat.clusters.hand_over.reading import read_texts
 from compat.harness import kafka_jars
@@ -31,7 +31,7 @@ Order = tuple[int, int]
 
 
 class JavaLoad:
-    def __init__(self, bootstrap: str, folder: Path, experience: Experience, violations: list[str]) -> None:
+    def __init__(self, bootstrap: str, folder: Path, experience: ClientImpact, violations: list[str]) -> None:
         self._bootstrap, self._experience, self._violations = bootstrap, experience, violations
         self._outcomes: dict[int, str] = {}
         self._read: dict[str, Counter[Order]] = {group: Counter() for group in GROUPS}

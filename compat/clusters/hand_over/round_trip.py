@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 from compat.chaos.checker import Checker
 from compat.chaos.loop import Row
 from compat.chaos.workers import LibrdkafkaProducer
-from compat.clusters.hand_over import java_load, stock, workers
+from compat.clusters.hand_over import existing_data, java_load, workers
+from compat.clusters.hand_over.client_impact import ClientImpact
 from compat.clusters.hand_over.command import HandOver
-from compat.clusters.hand_over.experience import Experience
 from compat.clusters.hand_over.nodes import PATIENCE_S, FirstNodes, NewNodes, Side
 from compat.harness.cluster_view import view
 from compat.harness.connection import create_topic, run_operation
@@ -48,11 +48,11 @@ class RoundTrip:
         self._plan, self._folder, self._draw = plan, folder, random.Random(plan.seed)
         # Kafka's 50 for a large cluster. They would be most of the work of a small one.
         internal = {f"{name}.num.partitions": str(max(3, min(50, plan.partitions // 10))) for name in _INTERNAL}
-        self._first = FirstNodes(plan.nodes, folder / "first", stock.SETTINGS | internal)
+        self._first = FirstNodes(plan.nodes, folder / "first", existing_data.SETTINGS | internal)
         self._kafka = NewNodes(KAFKA, _KAFKA_NODES, folder / "to-kafka")
         self._last = NewNodes(KLAMM, plan.nodes, folder / "to-klamm")
         self._bootstrap = ",".join(side.bootstrap for side in (self._first, self._kafka, self._last))
-        self._experience = Experience()
+        self._experience = ClientImpact()
         self._ledger = workers.TimedLedger(_PARTITIONS, self._experience)
         self._violations = self._ledger.violations
 
@@ -71,7 +71,7 @@ class RoundTrip:
         plan, bootstrap, ledger = self._plan, self._bootstrap, self._ledger
         self._first.start()
         self._kafka.cluster_id = self._last.cluster_id = run_operation(bootstrap, describe_cluster()).cluster_id
-        self._stock = stock.Stock(bootstrap, plan.megabytes, plan.partitions, self._violations)
+        self._stock = existing_data.ExistingData(bootstrap, plan.megabytes, plan.partitions, self._violations)
         create_topic(bootstrap, _LEDGER, _PARTITIONS)
         self._java = java_load.JavaLoad(bootstrap, self._folder, self._experience, self._violations)
         stack.callback(self._java.close)

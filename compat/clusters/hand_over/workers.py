@@ -14,9 +14,9 @@ from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from compat.chaos.ledger import Ledger
 from compat.chaos.workers import LibrdkafkaGroup, Worker
-from compat.clusters.hand_over.experience import Experience
+from compat.clusters.hand_over.client_impact import ClientImpact
+from compat.clusters.hand_over.existing_data import CLOSED, COMPACTED
 from compat.clusters.hand_over.reading import read_all, read_texts
-from compat.clusters.hand_over.stock import CLOSED, COMPACTED
 from compat.harness.connection import run_operation
 from klamm.client import producing, topics
 from klamm.kproto import errors
@@ -29,7 +29,7 @@ _KEYS = 20
 class TimedLedger(Ledger):
     """Also measures the pauses of its producer and its group."""
 
-    def __init__(self, partitions: int, experience: Experience) -> None:
+    def __init__(self, partitions: int, experience: ClientImpact) -> None:
         super().__init__(partitions)
         self.experience = experience
 

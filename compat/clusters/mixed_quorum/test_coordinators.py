@@ -9,7 +9,7 @@ import pytest
 from compat.chaos.transaction_kills.__main__ import run_on_broker
 from compat.clusters.mixed_quorum.pair import KAFKA, KLAMM, Pair
 from compat.harness.connection import await_leaders, create_topic
-from compat.storage.place import EXPIRES
+from compat.storage.directory import EXPIRES
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.streams_group import INTERNAL_TOPICS
 

@@ -6,7 +6,7 @@ import pytest
 
 from compat.harness.targets import KafkaTarget
 from klamm.testing import Cluster
-from tests.control.timed import SCENARIOS, World, join, settings
+from tests.control.timer_scenarios import SCENARIOS, World, join, settings
 
 pytestmark = pytest.mark.soak
 

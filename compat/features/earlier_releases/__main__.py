@@ -22,7 +22,7 @@ from pathlib import Path
 
 from compat.features.earlier_releases import examples, trees
 from compat.features.earlier_releases.fingerprints import Tree
-from compat.features.earlier_releases.verdict import NOT_RUN, SLOW, UNCHANGED, Excepted, judge, read_exceptions
+from compat.features.earlier_releases.verdict import NOT_RUN, SLOW, UNCHANGED, AllowedFailure, judge, read_exceptions
 from compat.harness.kafka_jars import ROOT
 
 RELEASES = ("74bb4128", "c932d5b", "aa29901")
@@ -69,7 +69,7 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
     """Print the result for each release, and return whether all have passed."""
     text = _LIST.read_text("utf-8")
     exceptions = read_exceptions(text, RELEASES)
-    slow = [Excepted("", test) for test in tomllib.loads(text).get("slow", ())]
+    slow = [AllowedFailure("", test) for test in tomllib.loads(text).get("slow", ())]
     for release in releases:
         trees.extract(release, folder / release)
     current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, is_current=True))

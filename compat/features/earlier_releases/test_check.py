@@ -9,7 +9,7 @@ import pytest
 from compat.features.earlier_releases import examples, trees
 from compat.features.earlier_releases.__main__ import main
 from compat.features.earlier_releases.fingerprints import Tree
-from compat.features.earlier_releases.verdict import UNCHANGED, Excepted, judge, read_exceptions
+from compat.features.earlier_releases.verdict import UNCHANGED, AllowedFailure, judge, read_exceptions
 
 PASSED, FAILED = ("passed", ""), ("failed", "assert 1 == 2")
 
@@ -27,14 +27,14 @@ PASSED, FAILED = ("passed", ""), ("failed", "assert 1 == 2")
     ],
 )
 def test_verdict(outcomes: dict[str, tuple[str, str]], excepted: list[str], problem: str | None) -> None:
-    exceptions = [Excepted("other", "f"), *(Excepted("old", test) for test in excepted)]
+    exceptions = [AllowedFailure("other", "f"), *(AllowedFailure("old", test) for test in excepted)]
     problems = judge("old", outcomes, exceptions).problems
     assert [problem in each for each in problems] == [True] if problem else not problems
 
 
 def test_the_counts() -> None:
     outcomes = {"f::a": PASSED, "f::b": FAILED, "f::c": ("skipped", UNCHANGED), "f::d": ("skipped", "needs Node")}
-    assert str(judge("old", outcomes, [Excepted("old", "f::b")])) == (
+    assert str(judge("old", outcomes, [AllowedFailure("old", "f::b")])) == (
         "old: 2 ran, 1 passed, 1 excepted, 0 failed; not run: 1 functions unchanged in a later tree, 1 skipped"
     )
 

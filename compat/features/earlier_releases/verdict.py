@@ -13,7 +13,7 @@ UNCHANGED, SLOW, NOT_RUN = "functions unchanged in a later tree", "functions lef
 
 
 @dataclass(frozen=True)
-class Excepted:
+class AllowedFailure:
     """A test that may fail. `test` is a file, a test function, or one case of it; a final * stands for any text.
 
     `is_run` is false for a test that would not end, or that fails only by chance.
@@ -29,7 +29,7 @@ class Excepted:
         return node_id == self.test or node_id.startswith((f"{self.test}::", f"{self.test}["))
 
 
-def read_exceptions(text: str, releases: Sequence[str]) -> list[Excepted]:
+def read_exceptions(text: str, releases: Sequence[str]) -> list[AllowedFailure]:
     """Parse exceptions.toml. Raises ValueError for an entry without a valid kind, a reason, or a known release."""
     exceptions = []
     for entry in tomllib.loads(text).get("exception", ()):
@@ -39,7 +39,9 @@ def read_exceptions(text: str, releases: Sequence[str]) -> list[Excepted]:
         if not entry.get("tests") or not entry.get("releases") or not set(entry["releases"]) <= set(releases):
             raise ValueError(f"{name} needs tests, and releases out of {', '.join(releases)}")
         is_run = entry.get("run", True)
-        exceptions += [Excepted(release, test, is_run) for release in entry["releases"] for test in entry["tests"]]
+        exceptions += [
+            AllowedFailure(release, test, is_run) for release in entry["releases"] for test in entry["tests"]
+        ]
     return exceptions
 
 
@@ -60,7 +62,7 @@ class Verdict:
         return f"{text}; not run: {', '.join(others)}" if others else text
 
 
-def judge(release: str, outcomes: Mapping[str, Sequence[str]], exceptions: Sequence[Excepted]) -> Verdict:
+def judge(release: str, outcomes: Mapping[str, Sequence[str]], exceptions: Sequence[AllowedFailure]) -> Verdict:
     """Count the outcomes. `outcomes` has, by node id, "passed", "failed" or "skipped", and the details."""
     verdict, own = Verdict(release), [each for each in exceptions if each.release == release]
     for node_id, (outcome, details) in sorted(outcomes.items()):

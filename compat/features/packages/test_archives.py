@@ -13,7 +13,7 @@ import pytest
 
 from compat.features.systems import wine
 from compat.harness.kafka_jars import ROOT
-from tools.release import archives, trial
+from tools.release import archives, installed_broker
 from tools.release.programs import run
 from tools.release.pythons import python
 
@@ -59,9 +59,9 @@ def test_it_has_all_that_klamm_uses(archive_for, tmp_path, name):
     command = interpreter(name, unpacked(archive_for(name), tmp_path))
     assert run(*command, "-c", IMPORT_ALL, cwd=tmp_path).strip() == "True"
     klamm = [*command, "-m", "klamm"]
-    with trial.broker(klamm, tmp_path / "plain", "--registry", "0") as ready:
+    with installed_broker.broker(klamm, tmp_path / "plain", "--registry", "0") as ready:
         servers = ["-b", ready["bootstrap_servers"]]
-        trial.send_all_compressions({"bootstrap.servers": servers[1]})
+        installed_broker.send_all_compressions({"bootstrap.servers": servers[1]})
         for kind, text in SCHEMAS.items():
             options = [kind, *servers, "--registry", ready["registry"]]
             (tmp_path / (file := f"a.{kind}")).write_text(text)
@@ -74,7 +74,7 @@ def test_it_has_all_that_klamm_uses(archive_for, tmp_path, name):
         embedded.stdin.flush()
         settings = json.loads(embedded.stdout.readline())["client_config"]
         settings["ssl.ca.location"] = wine.on_linux(settings["ssl.ca.location"])
-        trial.send_all_compressions(settings)
+        installed_broker.send_all_compressions(settings)
     assert embedded.returncode == 0
 
 

@@ -26,10 +26,10 @@ LOADS: dict[str, tuple[Any, ...]] = {
 }
 
 
-class Through(Side):
+class ProxiedSide(Side):
     """The same broker by way of the proxy."""
 
-    def use(self, proxy: RunningProxy) -> Through:
+    def use(self, proxy: RunningProxy) -> ProxiedSide:
         self.bootstrap = proxy.address
         return self
 
@@ -67,7 +67,7 @@ def main() -> int:
         tempfile.TemporaryDirectory(prefix="compat-proxy-") as directory,
         RunningProxy(broker.bootstrap, Path(directory), "--show", "none") as proxy,
     ):
-        measure(Side(broker, program), Through(broker, program).use(proxy), proxy, seconds, rounds)
+        measure(Side(broker, program), ProxiedSide(broker, program).use(proxy), proxy, seconds, rounds)
     return 0
 
 

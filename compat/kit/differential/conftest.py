@@ -18,8 +18,8 @@ import pytest
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import SPECIAL, all_cases
 from compat.kit.differential.recording import brokers, replay
-from compat.kit.pairs import KINDS, SETTINGS, Pair, Wanted, running
-from compat.kit.running import Ran, run_case
+from compat.kit.pairs import KINDS, SETTINGS, Pair, PairSpec, running
+from compat.kit.running import CaseResult, run_case
 
 _card = pytest.StashKey[Card]()
 
@@ -36,7 +36,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.fixture(scope="session")
-def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Ran]]:
+def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], CaseResult]]:
     """Runs the case with a name."""
     option = request.config.getoption
     names = option("--pair", "") or ("klamm,kafka" if option("--soak", False) else "")
@@ -45,12 +45,12 @@ def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Ran]]:
         @cache
         def pair_for(kind: str) -> Pair:
             left, right = names.split(",")
-            wanted = Wanted(left, right, is_disposable=option("--disposable", False))
+            wanted = PairSpec(left, right, is_disposable=option("--disposable", False))
             if kind and wanted.has_address:
                 pytest.skip("it takes a broker with settings of its own")
             return stack.enter_context(running(wanted, KINDS.get(kind, SETTINGS)))
 
-        def on_both(name: str) -> Ran:
+        def on_both(name: str) -> CaseResult:
             pair = pair_for(SPECIAL.get(name, ""))
             return run_case(pair, name, all_cases()[name], pair.plan())
 

@@ -27,7 +27,7 @@ from compat.kit.differential.cases.transactions import begin
 from compat.kit.differential.comparing import Difference, compare, describe
 from compat.kit.differential.fingerprint import fingerprint
 from compat.kit.differential.run import ON_CONTROLLER, WHOLE, Plan, Run, Step
-from compat.kit.running import STOPPED, Ran, steps_on
+from compat.kit.running import STOPPED, CaseResult, steps_on
 from klamm.kproto.release import KAFKA_VERSION
 
 FOLDER: Final = ROOT / "tests" / "data" / "kafka_responses"
@@ -49,7 +49,7 @@ class Brokers:
     def for_case(self, case: str) -> OwnedTarget:
         kind = SPECIAL.get(case, "")
         if kind not in self._running:
-            target = pairs.Wanted(self._name, self._name).make(self._name, pairs.KINDS.get(kind, pairs.SETTINGS))
+            target = pairs.PairSpec(self._name, self._name).make(self._name, pairs.KINDS.get(kind, pairs.SETTINGS))
             self._stack.callback(target.remove)
             target.start()
             self._running[kind] = target
@@ -99,7 +99,7 @@ def _plan(served: Mapping[str, Sequence[Sequence[int]]]) -> Plan:
     return Plan(by_brokers, by_controllers)
 
 
-def replay(klamm: Brokers, case: str) -> Ran:
+def replay(klamm: Brokers, case: str) -> CaseResult:
     """Run a case on klamm, and compare it with the recording. Raises Outdated."""
     function = all_cases()[case]
     if _origin(case) != [KAFKA_VERSION, fingerprint(function)]:
@@ -109,7 +109,7 @@ def replay(klamm: Brokers, case: str) -> Ran:
     began = time.monotonic()
     steps, cut = steps_on(target, case, function, _plan(recorded["served"]))
     left, right = ([Step(*row) for row in rows] for rows in (json.loads(json.dumps(steps)), recorded["steps"]))
-    return Ran(case, left, right, compare(case, left, right), cut, time.monotonic() - began, Counter())
+    return CaseResult(case, left, right, compare(case, left, right), cut, time.monotonic() - began, Counter())
 
 
 def failure(case: str, unexplained: Sequence[Difference]) -> str:

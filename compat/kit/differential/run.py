@@ -19,7 +19,7 @@ from compat.harness.external import ExternalTarget
 from compat.harness.fitting import fit
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import ProcessTarget
-from compat.kit.guard.client import Client, Server, Unsuitable, error_codes
+from compat.kit.guard.client import Client, Server, UnsuitableServer, error_codes
 from compat.kit.guard.rules import READS, Guard, Refused, api_of
 from klamm.kproto import errors, records
 from klamm.kproto.apis import APIS
@@ -274,7 +274,7 @@ class Run:
         if isinstance(self.target, ExternalTarget):
             for code in sorted(error_codes(response) & _DENIED.keys()):
                 if (api, code) not in _NOT_DENIED:
-                    raise (Refused if api in READS else Unsuitable)(f"{api} is denied by {_DENIED[code]}")
+                    raise (Refused if api in READS else UnsuitableServer)(f"{api} is denied by {_DENIED[code]}")
 
     def peer(self, client_id: str) -> Peer:
         """A client with a connection of its own."""

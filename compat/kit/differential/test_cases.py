@@ -9,13 +9,13 @@ import pytest
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recording import failure
-from compat.kit.running import Ran
+from compat.kit.running import CaseResult
 
 CASES = all_cases()
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_case(name: str, compared: Callable[[str], Ran], card: Card) -> None:
+def test_case(name: str, compared: Callable[[str], CaseResult], card: Card) -> None:
     ran = compared(name)
     unexplained = card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
     unexplained += card.texts.add(name, ran.left, ran.right)

@@ -42,7 +42,7 @@ _OF_A_BROKER: Final = (4, 8)
 _MOVED: Final = {errors.NOT_LEADER_OR_FOLLOWER, errors.NOT_COORDINATOR, errors.NOT_CONTROLLER}
 
 
-class Unsuitable(RuntimeError):
+class UnsuitableServer(RuntimeError):
     """A case or test cannot go on with this server. That is no difference."""
 
 
@@ -158,7 +158,7 @@ class Client:
             nodes = {self._coordinator(*key) for key in _keys(request, version)} & server.brokers.keys()
         if len(nodes) > 1:
             # Without a read the case can go on; without a write the two servers would have different states.
-            raise (Refused if api in READS else Unsuitable)(f"{api} names parts that are on different brokers")
+            raise (Refused if api in READS else UnsuitableServer)(f"{api} names parts that are on different brokers")
         if api in ("Fetch", "ShareFetch", "ShareAcknowledge"):
             last = server.session_brokers.get(api != "Fetch", server.home)
             nodes = nodes or {last}

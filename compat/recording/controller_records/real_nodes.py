@@ -76,7 +76,7 @@ class Nodes:
         return all(set(partition.isr) == set(partition.replicas) for partition in self.partitions(*names))
 
 
-def tell(nodes: Nodes) -> None:
+def run_scenario(nodes: Nodes) -> None:
     """Start, create, kill, start again, move, elect, stop, start again, stop all."""
     cluster = nodes.cluster
     nodes.until("start", lambda: nodes.are_active(1, 2, 3))
@@ -120,5 +120,5 @@ def record_nodes() -> list[Json]:
     third.properties["log.dirs"] += f",{third.directory / 'data-1'}"
     with cluster:
         nodes = Nodes(cluster)
-        tell(nodes)
+        run_scenario(nodes)
         return nodes.steps

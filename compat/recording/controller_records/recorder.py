@@ -34,7 +34,7 @@ _KEEP_ALIVE_S = 0.2
 _SILENCE_S = 30.0
 
 
-class Played(NamedTuple):
+class SimulatedBroker(NamedTuple):
     """A broker as the recorder plays it."""
 
     broker_epoch: int
@@ -48,7 +48,7 @@ class Recorder:
     def __init__(self, settings: Mapping[str, str] | None = None) -> None:
         self.cluster = KafkaCluster(0, {**SETTINGS, **(settings or {})}, controllers=1)
         self.steps: list[Json] = []
-        self.played: dict[int, Played] = {}
+        self.played: dict[int, SimulatedBroker] = {}
         self._log = MetadataLogReader(self.cluster.data_dir(CONTROLLER_ID_FIRST))
         self._lock = threading.Lock()
         self._stopped = threading.Event()
@@ -132,12 +132,12 @@ class Recorder:
         }
         response = self.ask(step, "BrokerRegistration", 4, **{**values, **changes})
         if response.error_code == 0:
-            self.played[broker_id] = Played(response.broker_epoch, is_silent=True)
+            self.played[broker_id] = SimulatedBroker(response.broker_epoch, is_silent=True)
         return response
 
     def beat(self, step: str, broker_id: int, fence: bool = False, stop: bool = False, **changes: Any) -> Any:
         """A heartbeat, by default one of a broker that has read all and serves."""
-        played = self.played.get(broker_id, Played(-1))
+        played = self.played.get(broker_id, SimulatedBroker(-1))
         values = {
             "broker_id": broker_id,
             "broker_epoch": played.broker_epoch,

@@ -52,7 +52,7 @@ def _with_parts(path: facts.Path, there: Facts, other: Facts) -> str:
     return f"{there[path]}: {', '.join(parts)}" if parts else there[path]
 
 
-def _texts(old: Mapping[str, texts.Place], new: Mapping[str, texts.Place]) -> Iterator[str]:
+def _texts(old: Mapping[str, texts.ClassLocation], new: Mapping[str, texts.ClassLocation]) -> Iterator[str]:
     """What only one release says, by jar and class. Long texts are documentation and are cut."""
     for title, there, other in (("New texts", new, old), ("Texts that are gone", old, new)):
         only = sorted((there[text], text) for text in there.keys() - other.keys())

@@ -24,22 +24,22 @@ _LEFT_OUT: Final = re.compile(r"JsonConverter|/shaded/|/common/message/|/common/
 _SENTENCE: Final = re.compile(r"(?:^|[\s\"'(])[A-Za-z][a-z']*(?:[,:.]?\s+\S+){2,}")
 
 
-class Place(NamedTuple):
+class ClassLocation(NamedTuple):
     """The jar and the class that have a text."""
 
     jar: str
     owner: str
 
 
-def sentences(jars: Sequence[Path]) -> dict[str, Place]:
+def sentences(jars: Sequence[Path]) -> dict[str, ClassLocation]:
     """Each text that reads like a sentence, and its place (one of them, if there are several)."""
-    found: dict[str, Place] = {}
+    found: dict[str, ClassLocation] = {}
     for jar in jars:
         jar_name = re.sub(r"-\d[^-]*$", "", jar.stem)
         with ZipFile(jar) as archive:
             for name in archive.namelist():
                 if name.endswith(".class") and not _LEFT_OUT.search(name):
-                    place = Place(jar_name, name.removesuffix(".class").rpartition("/")[2].partition("$")[0])
+                    place = ClassLocation(jar_name, name.removesuffix(".class").rpartition("/")[2].partition("$")[0])
                     for text in _strings(archive.read(name)):
                         if _SENTENCE.search(text):
                             found.setdefault(_plain(text), place)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.harness.data_dir import checkpointed
-from compat.storage.compaction.making import TOPIC, TOPIC_CONFIG, CleaningKafka
+from compat.storage.compaction.input_topic import TOPIC, TOPIC_CONFIG, CleaningKafka
 from compat.storage.compaction.reading import read
 from klamm.kproto import records
 from klamm.log.cleaner.child import CleanerChild
@@ -33,7 +33,7 @@ _OUR_PASS = re.compile(r"cleaned offsets (\d+) to (\d+)")
 _TOOK = re.compile(r"([\d,.]+) MB of log processed in ([\d,.]+) seconds")
 
 
-class Cleaned(NamedTuple):
+class CleaningResult(NamedTuple):
     """One cleaning: the seconds it took by its own clock, the bytes read for it, the dirty parts of its passes."""
 
     seconds: float
@@ -49,7 +49,7 @@ def cleaned_up_to(data_dir: Path) -> int | None:
     return checkpointed(data_dir, checkpoint.CLEANER_OFFSET).get(_KEY)
 
 
-def by_kafka(kafka: CleaningKafka, *, to_the_end: bool = False) -> Cleaned:
+def by_kafka(kafka: CleaningKafka, *, to_the_end: bool = False) -> CleaningResult:
     """Start the node, wait for the end of the one pass that is due, or of all up to the active segment; stop it."""
     kafka.clean_at(100)
     before = cleaned_up_to(kafka.data_dir)
@@ -70,7 +70,7 @@ def by_kafka(kafka: CleaningKafka, *, to_the_end: bool = False) -> Cleaned:
     took = [(float(mb.replace(",", "")), float(s.replace(",", ""))) for mb, s in _TOOK.findall(text)]
     if not passes or (len(passes) != 1 and not to_the_end):
         raise RuntimeError(f"Kafka has made {len(passes)} passes:\n{text[-4000:]}")
-    return Cleaned(sum(s for _, s in took), int(sum(mb for mb, _ in took) * (1 << 20)), passes)
+    return CleaningResult(sum(s for _, s in took), int(sum(mb for mb, _ in took) * (1 << 20)), passes)
 
 
 def active_base(data_dir: Path) -> int:
@@ -120,7 +120,7 @@ def by_klamm(
     *,
     config: Mapping[str, str] = TOPIC_CONFIG,
     to_the_end: bool = False,
-) -> Cleaned:
+) -> CleaningResult:
     """Open the directory, have it cleaned once, or up to the active segment, close it. `time_ms`: the wall clock's."""
     logger, passes = logging.getLogger("klamm.log.cleaner.log_cleaner"), _Passes()
     level = logger.level
@@ -135,7 +135,7 @@ def by_klamm(
         logger.setLevel(level)
     if len(passes.found) != 1 and not to_the_end:
         raise RuntimeError(f"klamm has made {len(passes.found)} passes and not one")
-    return Cleaned(seconds, size_bytes, passes.found)
+    return CleaningResult(seconds, size_bytes, passes.found)
 
 
 async def _by_klamm(

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.harness.connection import create_topic
-from compat.storage.compaction import making
-from compat.storage.compaction.cleaning import Cleaned, by_kafka, by_klamm, kafka_time_ms
-from compat.storage.compaction.making import TOPIC, CleaningKafka, WritingKlamm, copy_of
+from compat.storage.compaction import input_topic
+from compat.storage.compaction.cleaning import CleaningResult, by_kafka, by_klamm, kafka_time_ms
+from compat.storage.compaction.input_topic import TOPIC, CleaningKafka, WritingKlamm, copy_of
 from compat.storage.compaction.reading import Survivors, differences, read, survivors
 from compat.storage.librdkafka import CODECS
 from klamm.log.cleaner.plan import CleanerSettings
@@ -26,8 +26,8 @@ class Round(NamedTuple):
     name: str
     before: Survivors
     after: Survivors
-    kafka: Cleaned
-    klamm: Cleaned
+    kafka: CleaningResult
+    klamm: CleaningResult
     differences: list[str]
 
     @property
@@ -68,12 +68,12 @@ def _write_more(
     source: CleaningKafka, is_klamms: bool, *, keys: int, seed: int, codecs: Sequence[str], leave_open: bool
 ) -> None:
     """Some segments more, and so long that what has a delete horizon may go."""
-    ended = time.monotonic() + int(making.TOPIC_CONFIG["delete.retention.ms"]) / 1000
-    source.clean_at(making.NEVER_MS)
+    ended = time.monotonic() + int(input_topic.TOPIC_CONFIG["delete.retention.ms"]) / 1000
+    source.clean_at(input_topic.NEVER_MS)
     writer = WritingKlamm(source) if is_klamms else source
     writer.start()
     try:
-        making.write(writer, 15_000, keys=keys, seed=seed, codecs=codecs, leave_open=leave_open)
+        input_topic.write(writer, 15_000, keys=keys, seed=seed, codecs=codecs, leave_open=leave_open)
         writer.stop()
     finally:
         writer.kill()
@@ -94,7 +94,7 @@ def run_with_small_map(
     where a pass begins in the middle of a segment, Kafka takes a producer that has aborted earlier in the segment to go
     on aborting, and misses the keys of its next transaction (it keeps older records of them, which klamm removes).
     """
-    config = {**making.TOPIC_CONFIG, "delete.retention.ms": "3600000"}
+    config = {**input_topic.TOPIC_CONFIG, "delete.retention.ms": "3600000"}
     buffer_bytes = (1 << 20) + 24
     source = CleaningKafka(directory / "source", jvm_options=jvm_options)
     with_topic(source, records, keys=keys, seed=seed, codecs=("none",), config=config, abort_share=0)
@@ -119,7 +119,7 @@ def with_topic(
     keys: int,
     seed: int,
     codecs: Sequence[str],
-    config: Mapping[str, str] = making.TOPIC_CONFIG,
+    config: Mapping[str, str] = input_topic.TOPIC_CONFIG,
     abort_share: float = 0.4,
     is_klamms: bool = False,
 ) -> None:
@@ -128,7 +128,7 @@ def with_topic(
     writer.start()
     try:
         create_topic(writer.bootstrap, TOPIC, 1, config)
-        making.write(writer, records, keys=keys, seed=seed, codecs=codecs, abort_share=abort_share)
+        input_topic.write(writer, records, keys=keys, seed=seed, codecs=codecs, abort_share=abort_share)
         writer.stop()
     finally:
         writer.kill()

@@ -14,7 +14,7 @@ from compat.harness.targets import KafkaTarget, KlammTarget, Target
 from compat.storage.damage.comparing import Difference
 from compat.storage.damage.copies import Copy, copy_sparse
 from compat.storage.damage.facts import Facts, file_facts
-from compat.storage.damage.opening import Opened
+from compat.storage.damage.opening import OpenResult
 from compat.storage.damage.responses import TIMES, TOPIC, Told, expected, responses
 from compat.storage.damage.template import SETTINGS
 
@@ -27,14 +27,14 @@ _KAFKA = {
 _KLAMM = {"producer.id.expiration.ms": str((1 << 31) - 1)}
 
 
-class Served(NamedTuple):
+class ServedCopy(NamedTuple):
     """What one broker told of a copy, and what it left on the disk."""
 
     told: Told
     facts: Facts
 
 
-def serve(target: Target, copies: Sequence[Copy], masters: Path) -> dict[int, Served]:
+def serve(target: Target, copies: Sequence[Copy], masters: Path) -> dict[int, ServedCopy]:
     """Start the broker on those copies, all clean or none; ask; stop it cleanly."""
     target.start()
     create_topic(target.bootstrap, TOPIC, len(copies), SETTINGS)
@@ -53,7 +53,7 @@ def serve(target: Target, copies: Sequence[Copy], masters: Path) -> dict[int, Se
     told = responses(target.bootstrap, len(copies))
     target.stop()
     return {
-        copy.number: Served(told[partition], file_facts(target.data_dir / f"{TOPIC}-{partition}"))
+        copy.number: ServedCopy(told[partition], file_facts(target.data_dir / f"{TOPIC}-{partition}"))
         for partition, copy in enumerate(copies)
     }
 
@@ -66,9 +66,9 @@ def _checkpoint(path: Path, offsets: Sequence[int]) -> None:
     path.write_text(f"0\n{len(lines)}\n" + "".join(f"{line}\n" for line in lines))
 
 
-def serve_all(copies: Sequence[Copy], masters: Path, place: Path) -> dict[str, dict[int, Served]]:
+def serve_all(copies: Sequence[Copy], masters: Path, place: Path) -> dict[str, dict[int, ServedCopy]]:
     """Both brokers, each once for the clean copies and once for the others; by broker and number."""
-    found: dict[str, dict[int, Served]] = {"kafka": {}, "klamm": {}}
+    found: dict[str, dict[int, ServedCopy]] = {"kafka": {}, "klamm": {}}
     for is_clean in (True, False):
         group = [copy for copy in copies if copy.is_clean == is_clean]
         if not group:
@@ -84,7 +84,7 @@ def serve_all(copies: Sequence[Copy], masters: Path, place: Path) -> dict[str, d
     return found
 
 
-def told_differences(kafka: Told, klamm: Told, *, is_compacted: bool) -> list[Difference]:
+def response_differences(kafka: Told, klamm: Told, *, is_compacted: bool) -> list[Difference]:
     """What the two brokers told otherwise."""
     left_out = {f"by time {at}" for at in TIMES[:2]} if is_compacted else set()
     found = []
@@ -101,7 +101,7 @@ def told_differences(kafka: Told, klamm: Told, *, is_compacted: bool) -> list[Di
     return found
 
 
-def told_faults(told: Told, opened: Opened, facts: Facts) -> list[str]:
+def response_faults(told: Told, opened: OpenResult, facts: Facts) -> list[str]:
     """Where klamm's answers are not what its own files say."""
     wanted = expected(opened, facts)
     found = []

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from compat.storage.damage.copies import Copy
 from compat.storage.damage.facts import Facts, sound_batches
-from compat.storage.damage.opening import Opened
+from compat.storage.damage.opening import OpenResult
 from compat.storage.damage.template import INDEX_INTERVAL_BYTES
 from klamm.kproto.records import ATTRIBUTES_AT, HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, crc32c
 
@@ -42,8 +42,8 @@ class Outcome(NamedTuple):
     """One copy on both sides; the facts of a side that refused are empty. `baseline` is Kafka's of an undamaged one."""
 
     copy: Copy
-    kafka: Opened
-    klamm: Opened
+    kafka: OpenResult
+    klamm: OpenResult
     kafka_facts: Facts
     klamm_facts: Facts
     baseline: Facts
@@ -91,7 +91,7 @@ def differences(outcome: Outcome) -> list[Difference]:
         return [] if kafka.refusal and klamm.refusal else [Difference("refusal", kafka.refusal, klamm.refusal)]
     found = [
         Difference(name, one, other)
-        for name, one, other in zip(Opened._fields[1:], kafka[1:], klamm[1:], strict=True)
+        for name, one, other in zip(OpenResult._fields[1:], kafka[1:], klamm[1:], strict=True)
         if one != other
     ]
     for name, ours in outcome.klamm_facts.items():

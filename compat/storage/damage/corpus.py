@@ -18,7 +18,7 @@ from compat.storage.damage.comparing import differences
 from compat.storage.damage.copies import Copy
 from compat.storage.damage.damages import DAMAGES
 from compat.storage.damage.facts import Facts
-from compat.storage.damage.opening import Opened
+from compat.storage.damage.opening import OpenResult
 from compat.storage.damage.run import Verdict, judge_copies
 from compat.storage.damage.template import SETTINGS
 
@@ -37,7 +37,7 @@ def _plain(value: Any) -> Any:
     return value
 
 
-def _side(opened: Opened, facts: Facts) -> dict[str, Any]:
+def _side(opened: OpenResult, facts: Facts) -> dict[str, Any]:
     if opened.refusal:
         return {"refused": True}
     return {"offsets": list(opened[1:]), **_plain(facts)}

@@ -24,7 +24,7 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import InlineIo
 
 
-class Opened(NamedTuple):
+class OpenResult(NamedTuple):
     """`refusal` is empty for a log that opened; then the offsets count."""
 
     refusal: str
@@ -42,15 +42,15 @@ class KafkaOpener:
     def __init__(self, directory: Path) -> None:
         self._jvm = Jvm("LogOpener", kafka_jars.KAFKA, directory)
 
-    def open(self, directory: Path, copy: Copy) -> Opened:
+    def open(self, directory: Path, copy: Copy) -> OpenResult:
         settings = [f"{name}={value}" for name, value in SETTINGS.items()]
         clean = "true" if copy.is_clean else "false"
         words = [str(directory), clean, str(copy.recovery_point), str(copy.log_start), *settings]
         self._jvm.write("\t".join(words))
         answer = self._jvm.read().rstrip("\n").split("\t")
         if answer[0] == "refused":
-            return Opened(" ".join(answer[1:]))
-        return Opened("", *map(int, answer[1:5]))
+            return OpenResult(" ".join(answer[1:]))
+        return OpenResult("", *map(int, answer[1:5]))
 
     def close(self) -> None:
         self._jvm.close()
@@ -64,7 +64,7 @@ class KlammOpener:
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
 
-    def open(self, directory: Path, copy: Copy) -> Opened:
+    def open(self, directory: Path, copy: Copy) -> OpenResult:
         io = InlineIo()
         clock = SystemClock(self._loop)
         log_dir = LogDir(str(directory.parent), RealDisk(), clock, SystemEntropy(), writer=io, flusher=io)
@@ -82,16 +82,16 @@ class KlammOpener:
                 log_start_offset=copy.log_start,
             )
         except (OSError, InconsistentTopicId) as error:
-            return Opened(f"{type(error).__name__} {error}")
+            return OpenResult(f"{type(error).__name__} {error}")
         told = self.told(log)
         log.close()
         return told
 
     @staticmethod
-    def told(log: PartitionLog) -> Opened:
+    def told(log: PartitionLog) -> OpenResult:
         recovery_point = log.recovery_point
         log.update_high_watermark(log.log_end_offset)
-        return Opened("", log.log_start_offset, log.log_end_offset, log.last_stable_offset, recovery_point)
+        return OpenResult("", log.log_start_offset, log.log_end_offset, log.last_stable_offset, recovery_point)
 
     def close(self) -> None:
         self._loop.close()

@@ -16,7 +16,7 @@ from compat.harness.connection import COMMITTED, TIMEOUT_S, UNCOMMITTED, Connect
 from compat.harness.waiting import wait_until
 from compat.storage.damage.comparing import spans
 from compat.storage.damage.facts import Facts, sound_batches
-from compat.storage.damage.opening import Opened
+from compat.storage.damage.opening import OpenResult
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.kproto import errors, records
 
@@ -101,7 +101,7 @@ def is_sound(base: int, data: bytes) -> bool:
     return end == len(data) and len(sound_batches(data)) == len(batches) and rises
 
 
-def expected(opened: Opened, facts: Facts) -> Told:
+def expected(opened: OpenResult, facts: Facts) -> Told:
     """What those files and offsets make a broker tell, as far as their batches are sound."""
     told: Told = {
         "earliest": (0, opened.log_start),

@@ -10,12 +10,12 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from compat.storage.damage.brokers import Served, serve_all, told_differences, told_faults
+from compat.storage.damage.brokers import ServedCopy, response_differences, response_faults, serve_all
 from compat.storage.damage.comparing import Outcome, differences, faults
 from compat.storage.damage.copies import Copy, copy_sparse, make_copies
 from compat.storage.damage.damages import Kind
 from compat.storage.damage.facts import Facts, file_facts
-from compat.storage.damage.opening import KafkaOpener, KlammOpener, Opened
+from compat.storage.damage.opening import KafkaOpener, KlammOpener, OpenResult
 from compat.storage.damage.reasons import explanation
 
 VERDICTS = ("equal", "both refused", "explained", "unexplained")
@@ -26,7 +26,7 @@ class Opener(Protocol):
 
     name: str
 
-    def open(self, directory: Path, copy: Copy) -> Opened: ...
+    def open(self, directory: Path, copy: Copy) -> OpenResult: ...
 
 
 class Verdict(NamedTuple):
@@ -39,7 +39,7 @@ class Verdict(NamedTuple):
     outcome: Outcome
 
 
-def open_all(opener: Opener, copies: Sequence[Copy], masters: Path, place: Path) -> dict[int, tuple[Opened, Facts]]:
+def open_all(opener: Opener, copies: Sequence[Copy], masters: Path, place: Path) -> dict[int, tuple[OpenResult, Facts]]:
     """What a side makes of every copy, on copies of its own."""
     found = {}
     for copy in copies:
@@ -87,17 +87,17 @@ def judge(outcome: Outcome) -> Verdict:
     return Verdict(outcome.copy, kind, reasons, unexplained, outcome)
 
 
-def judge_served(verdict: Verdict, kafka: Served, klamm: Served) -> Verdict:
+def judge_served(verdict: Verdict, kafka: ServedCopy, klamm: ServedCopy) -> Verdict:
     """The verdict of a copy that both brokers have served, too: what they told, and what they left."""
     outcome = verdict.outcome
-    faults_told = told_faults(klamm.told, outcome.klamm, outcome.klamm_facts)
+    faults_told = response_faults(klamm.told, outcome.klamm, outcome.klamm_facts)
     unexplained = [*verdict.unexplained, *(f"klamm is wrong in itself: {fault}" for fault in faults_told)]
     reasons = list(verdict.reasons)
     ours = _without_own_epochs(klamm.facts, outcome.klamm.log_end)
     theirs = _without_own_epochs(kafka.facts, outcome.kafka.log_end)
     served = outcome._replace(kafka_facts=theirs, klamm_facts=ours)
     is_compacted = outcome.copy.template.name.startswith("compacted")
-    found = [*differences(served), *told_differences(kafka.told, klamm.told, is_compacted=is_compacted)]
+    found = [*differences(served), *response_differences(kafka.told, klamm.told, is_compacted=is_compacted)]
     for difference in found:
         reason = explanation(served, difference)
         if reason is not None:

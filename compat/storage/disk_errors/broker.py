@@ -31,7 +31,7 @@ class _Klamm(KlammTarget):
         return [*command[:at], *command[at + 2 :]]
 
 
-class Disks:
+class FaultyDiskBroker:
     """The broker, its directories `first` (with the metadata) and `second`, and the rules of its disks."""
 
     def __init__(self, kind: str, *, second_size_mib: int | None = None) -> None:

@@ -1,4 +1,4 @@
-"""The disk failure scenarios. Running one on a broker returns a `Seen`, the observed behaviour to compare.
+"""The disk failure scenarios. Running one on a broker returns a `Observation`, the observed behaviour to compare.
 
 A partition in the second log directory fails, and one in the first may or may not stay available. After the repair and
 a restart, all acknowledged records must be present, and no wrong record may be read.
@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
 from compat.harness.connection import create_topic
-from compat.storage.disk_errors.broker import Disks
+from compat.storage.disk_errors.broker import FaultyDiskBroker
 from compat.storage.disk_errors.client import NONE, TOPIC, Client
 from compat.storage.disk_errors.shim import EIO, ENOSPC, EROFS
 
@@ -30,8 +30,8 @@ class Scenario:
 
     name: str
     what: str
-    break_it: Callable[[Disks], None]
-    heal: Callable[[Disks], None] = lambda disks: disks.rules.heal()
+    break_it: Callable[[FaultyDiskBroker], None]
+    heal: Callable[[FaultyDiskBroker], None] = lambda disks: disks.rules.heal()
     configs: dict[str, str] = field(default_factory=dict)
     value_size: int = 1000
     stops: bool = False
@@ -40,7 +40,7 @@ class Scenario:
 
 
 @dataclass
-class Seen:
+class Observation:
     """What was seen of one broker. Codes are Kafka's names; `wrong` lists what was lost or changed: never anything."""
 
     stopped: bool = False
@@ -60,55 +60,55 @@ class Seen:
         return asdict(self)
 
 
-def _fill(disks: Disks) -> None:
+def _fill(disks: FaultyDiskBroker) -> None:
     filler = disks.second.parent / "filler"
     free = os.statvfs(disks.second).f_bavail * os.statvfs(disks.second).f_frsize
     with open(filler, "wb") as file:
         file.write(bytes(max(free - _FREE_BYTES, 0)))
 
 
-def _read_only(disks: Disks) -> None:
+def _read_only(disks: FaultyDiskBroker) -> None:
     disks.rules.fail("write", EROFS, disks.second)
     disks.rules.fail("open", EROFS, disks.second)
 
 
-def _vanish(disks: Disks) -> None:
+def _vanish(disks: FaultyDiskBroker) -> None:
     disks.second.rename(disks.directory / "elsewhere")
 
 
-def _back(disks: Disks) -> None:
+def _back(disks: FaultyDiskBroker) -> None:
     shutil.rmtree(disks.second, ignore_errors=True)
     (disks.directory / "elsewhere").rename(disks.second)
 
 
-def _file(disks: Disks) -> None:
+def _file(disks: FaultyDiskBroker) -> None:
     _vanish(disks)
     disks.second.write_text("a file where a directory should be")
 
 
-def _file_gone(disks: Disks) -> None:
+def _file_gone(disks: FaultyDiskBroker) -> None:
     disks.second.unlink()
     _back(disks)
 
 
-def _spoil_identity(disks: Disks) -> None:
+def _spoil_identity(disks: FaultyDiskBroker) -> None:
     place = disks.second / "meta.properties"
     place.rename(disks.directory / "meta.properties")
     place.write_text("version=7\n")
 
 
-def _restore_identity(disks: Disks) -> None:
+def _restore_identity(disks: FaultyDiskBroker) -> None:
     (disks.directory / "meta.properties").rename(disks.second / "meta.properties")
 
 
-def _tear(disks: Disks) -> None:
+def _tear(disks: FaultyDiskBroker) -> None:
     disks.rules.fail(
         "torn", ENOSPC, disks.second / f"{TOPIC}-"
     )  # only what is in partitions: no checkpoint comes first
 
 
-def _failing(operation: str, code: int, *where: str) -> Callable[[Disks], None]:
-    def break_it(disks: Disks) -> None:
+def _failing(operation: str, code: int, *where: str) -> Callable[[FaultyDiskBroker], None]:
+    def break_it(disks: FaultyDiskBroker) -> None:
         for name in where or ("second",):
             disks.rules.fail(operation, code, getattr(disks, name))
 
@@ -154,10 +154,10 @@ class Run:
 
     def __init__(self, scenario: Scenario, kind: str) -> None:
         self.scenario = scenario
-        self.disks = Disks(kind, second_size_mib=scenario.second_size_mib)
-        self.seen = Seen()
+        self.disks = FaultyDiskBroker(kind, second_size_mib=scenario.second_size_mib)
+        self.seen = Observation()
 
-    def run(self) -> Seen:
+    def run(self) -> Observation:
         """From the first start to the last check. Raises what the broker raises that does not start."""
         target, scenario = self.disks.target, self.scenario
         target.start()
@@ -274,7 +274,7 @@ def java_hash(text: str) -> int:
     return value & 0x7FFFFFFF
 
 
-def run(scenario: Scenario, kind: str, *, keep: bool = False) -> Seen:
+def run(scenario: Scenario, kind: str, *, keep: bool = False) -> Observation:
     """One scenario on a new broker of that kind ("klamm" or "kafka"). `keep`: leave its directory."""
     one = Run(scenario, kind)
     try:

@@ -15,9 +15,9 @@ from compat.clients.java.tools import Cli, Tools
 from compat.harness.connection import GROUP, alter
 from compat.harness.counts import at_least_one
 from compat.storage.builder import Builder
+from compat.storage.directory import SharedDirectory
 from compat.storage.dump_log.damaging import damaged_copy
 from compat.storage.dump_log.run import Report, compare_directory
-from compat.storage.place import Place
 
 
 def make_directories(
@@ -26,7 +26,7 @@ def make_directories(
     """Data directories of both brokers, killed and stopped cleanly, by name."""
     directories = {}
     for kind in ("kafka", "klamm"):
-        place = Place(directory / kind)
+        place = SharedDirectory(directory / kind)
         builder = Builder(place, seed, size, is_text=True)
         broker = builder.make(kind, lives=1 if is_short else 2)
         try:
@@ -42,7 +42,7 @@ def make_directories(
     return directories
 
 
-def _share(cli: Cli, place: Place) -> None:
+def _share(cli: Cli, place: SharedDirectory) -> None:
     """A share group reads and acknowledges records, so that its coordinator writes its state."""
     alter(place.bootstrap, "sharers", {"share.auto.offset.reset": "earliest"}, GROUP)
     cli.ok("kafka-console-share-consumer", "--topic", "small.index", "--group", "sharers", "--max-messages", 10)

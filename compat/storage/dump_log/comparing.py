@@ -39,7 +39,7 @@ _SILENT = {
 }
 
 
-class Compared(NamedTuple):
+class Comparison(NamedTuple):
     """`differences` are sentences; `explained` counts by reason what the rules below brought into line."""
 
     facts: int
@@ -48,7 +48,7 @@ class Compared(NamedTuple):
     explained: list[str]
 
 
-def compare(kafka: KafkaFacts, klamm: list[Fact], is_bare: bool = False) -> Compared:
+def compare(kafka: KafkaFacts, klamm: list[Fact], is_bare: bool = False) -> Comparison:
     """One file, by one run of each. `is_bare`: with --skip-record-metadata, which prints records without offsets."""
     is_empty = any(fact["fact"] == "empty" for fact in klamm)
     # Only of an empty offset index says Kafka's tool that it is empty.
@@ -57,13 +57,13 @@ def compare(kafka: KafkaFacts, klamm: list[Fact], is_bare: bool = False) -> Comp
     if is_empty and klamm[0]["size"] and (theirs or kafka.raised):
         # A preallocated index that nothing was written to: Kafka's tool shows the zeros as an entry of the base
         # offset (and holds it against the log), though its own broker counts it as none.
-        return Compared(1, 1, [], ["the zeros of an index without entries are shown as an entry"])
+        return Comparison(1, 1, [], ["the zeros of an index without entries are shown as an entry"])
     if (
         kafka.facts == [{"fact": "empty"}]
         and [fact.get("is_sane") for fact in ours] == [False]
         and klamm[0]["size"] < 8
     ):
-        return Compared(1, 1, [], ["an offset index that is shorter than one entry is called empty, and not checked"])
+        return Comparison(1, 1, [], ["an offset index that is shorter than one entry is called empty, and not checked"])
     damaged = next((i for i, fact in enumerate(ours) if fact["fact"] == "damage" or is_odd_control(fact)), None)
     differences: list[str] = []
     explained: list[str] = []
@@ -116,7 +116,7 @@ def compare(kafka: KafkaFacts, klamm: list[Fact], is_bare: bool = False) -> Comp
             differences.append(f"{their['fact']} {their.get('base_offset', their.get('offset'))}: {wrong}")
             if len(ours_plain) != len(theirs_plain):
                 break  # from here on they are out of step
-    return Compared(len(theirs_plain) + len(their_problems), fields, differences, explained)
+    return Comparison(len(theirs_plain) + len(their_problems), fields, differences, explained)
 
 
 def _key(fact: Fact) -> tuple[Any, ...]:

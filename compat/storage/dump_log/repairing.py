@@ -21,10 +21,10 @@ from typing import Any
 from compat.clients.java.tools import Tools
 from compat.harness.counts import at_least_one
 from compat.storage.builder import COMPACTED, TOPICS
+from compat.storage.directory import SharedDirectory
 from compat.storage.dump_log.__main__ import make_directories
 from compat.storage.dump_log.damaging import damage
 from compat.storage.librdkafka import LEVELS, consume
-from compat.storage.place import Place
 from klamm.cli.main import main as klamm
 
 DAMAGES = 6
@@ -96,7 +96,7 @@ def lost_bytes(before: Path, after: Path) -> list[str]:
     return lost
 
 
-def serve(place: Place, kind: str) -> dict[str, Any]:
+def serve(place: SharedDirectory, kind: str) -> dict[str, Any]:
     """Start a broker on the place and read everything; the directory must be sound behind it."""
     # Each broker may compact at a time of its own.
     partitions = [(name, n) for name, (count, _) in TOPICS.items() if name not in COMPACTED for n in range(count)]
@@ -116,7 +116,7 @@ def play(source: Path, seed: int) -> str:
     chance = random.Random(seed)
     directory = Path(tempfile.mkdtemp(prefix="log-repair-"))
     try:
-        place = Place(directory / "mended")
+        place = SharedDirectory(directory / "mended")
         shutil.copytree(source, place.data_dir)
         done = damage_directory(place.data_dir, chance)
         damaged = directory / "damaged"

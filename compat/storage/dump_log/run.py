@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from compat.clients.java.tools import Tools
-from compat.storage.dump_log.comparing import Compared, compare
+from compat.storage.dump_log.comparing import Comparison, compare
 from compat.storage.dump_log.kafka_text import Fact, KafkaFacts, parse
 from klamm.cli.main import main as klamm
 from klamm.log.disk.disk import ReadOnlyDisk
@@ -40,7 +40,7 @@ class Report:
         self._damaged: set[str] = set()
         self._beside_log: list[tuple[str, str]] = []
 
-    def add(self, file: DataFile, compared: Compared, options: str, is_damaged: bool) -> None:
+    def add(self, file: DataFile, compared: Comparison, options: str, is_damaged: bool) -> None:
         """One file by one run."""
         self.files.add(file.path)
         self.runs += 1

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from compat.clients.java.tools import Tools
 from compat.harness.counts import at_least_one
-from compat.storage.shared_directory.scenario import Row, Scenario, Turn, tell
+from compat.storage.shared_directory.scenario import Row, Scenario, Turn, run_scenario
 
 _HEAD = ("life", "facts", "differ", "files", "batches", "faults", "seconds")
 
@@ -43,7 +43,7 @@ def _scenario(tools: Tools, first: str, kill: bool, options: argparse.Namespace)
     scenario = Scenario(directory / "place", tools, options.seed, options.size)
     other = {"kafka": "klamm", "klamm": "kafka"}
     turns = [Turn(other[first] if n % 2 == 0 else first, n % 4 in (1, 2)) for n in range(options.turns)]
-    good = tell(scenario, first, kill, turns, _show)
+    good = run_scenario(scenario, first, kill, turns, _show)
     if good:
         scenario.place.remove()
         directory.rmdir()

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from compat.harness import kafka_jars
 from compat.storage.builder import GROUPS, Builder
-from compat.storage.place import Place
+from compat.storage.directory import SharedDirectory
 from compat.storage.reading import Reading, read_all
 
 RECORDED = kafka_jars.ROOT / "tests" / "data" / "directories"
@@ -25,7 +25,7 @@ _PRODUCERS = ": producers"
 """Of facts that change with time: a broker forgets a producer after a day."""
 
 
-def unpack(name: str, place: Place) -> Reading:
+def unpack(name: str, place: SharedDirectory) -> Reading:
     """Put a recorded directory in its place. Returns the reading."""
     with tarfile.open(RECORDED / f"{name}.tar.xz") as archive:
         archive.extractall(place.directory, filter="data")
@@ -40,7 +40,7 @@ def lasting(reading: Reading) -> Reading:
     return plain
 
 
-def record(name: str, place: Place, kind: str) -> Path:
+def record(name: str, place: SharedDirectory, kind: str) -> Path:
     """Fill a directory by one life of a broker, stop it, and pack what it has left."""
     broker = Builder(place, seed=5).make(kind, lives=1)
     try:
@@ -51,7 +51,7 @@ def record(name: str, place: Place, kind: str) -> Path:
     return pack(place, reading, RECORDED / f"{name}.tar.xz")
 
 
-def pack(place: Place, reading: Reading, path: Path) -> Path:
+def pack(place: SharedDirectory, reading: Reading, path: Path) -> Path:
     (place.directory / _READING).write_text(json.dumps(reading, indent=0))
     path.parent.mkdir(exist_ok=True)
     with tarfile.open(path, "w:xz") as archive:
@@ -66,7 +66,7 @@ def main() -> None:
     parser.add_argument("--klamm", type=Path, metavar="DIR", help="record this checkout of klamm")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="recorded-") as directory:
-        place = Place(Path(directory))
+        place = SharedDirectory(Path(directory))
         if options.klamm is None:
             place.jars = options.name
         else:

@@ -19,7 +19,7 @@ from typing import Any
 
 from compat.harness.connection import Connection, alter, await_leaders, create_topic
 from compat.harness.ports import free_port
-from compat.storage.place import Place
+from compat.storage.directory import SharedDirectory
 from compat.storage.reading import Reading
 from compat.storage.shared_directory import share_group, streams_group
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
@@ -57,7 +57,7 @@ class Broker:
 
 
 @contextmanager
-def running(place: Place) -> Iterator[Broker]:
+def running(place: SharedDirectory) -> Iterator[Broker]:
     port = free_port()
     place.options = ["--registry", str(port)]
     protection = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
@@ -129,7 +129,7 @@ def main() -> None:
     parser.add_argument("checkout", type=Path, metavar="DIR")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="recorded-") as directory:
-        place = Place(Path(directory))
+        place = SharedDirectory(Path(directory))
         place.klamm = options.checkout.resolve()
         with running(place) as broker:
             fill(broker)

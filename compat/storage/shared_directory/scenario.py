@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from compat.clients.java.tools import Tools
 from compat.storage.builder import COMPACTED, GROUPS, Builder
-from compat.storage.place import EXPIRES, Place, Running
+from compat.storage.directory import EXPIRES, Running, SharedDirectory
 from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.validity import check
 
@@ -46,7 +46,7 @@ class Scenario:
     """One directory, from its making on."""
 
     def __init__(self, directory: Path, tools: Tools, seed: int, size: int = 1) -> None:
-        self.place = Place(directory)
+        self.place = SharedDirectory(directory)
         self.builder = Builder(self.place, seed, size)
         self.rows: list[Row] = []
         self._tools = tools
@@ -120,7 +120,9 @@ class Scenario:
         ]
 
 
-def tell(scenario: Scenario, first: str, kill: bool, turns: Sequence[Turn], on_row: Callable[[Row], None]) -> bool:
+def run_scenario(
+    scenario: Scenario, first: str, kill: bool, turns: Sequence[Turn], on_row: Callable[[Row], None]
+) -> bool:
     """A whole scenario; whether all was equal and valid."""
     on_row(scenario.make(first, kill))
     on_row(scenario.copies("kafka", "klamm"))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from compat.harness.connection import Connection, create_topic
-from compat.storage.place import EXPIRES, Place
+from compat.storage.directory import EXPIRES, SharedDirectory
 from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.transactions import EXPIRING
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
     ids=["klamm, Kafka, klamm", "Kafka, klamm, Kafka, all killed", "klamm killed, Kafka"],
 )
 def test_everything_goes_on(kinds: tuple[str, ...], kill: bool, tmp_path: Path) -> None:
-    place, clients = Place(tmp_path / "place"), all_clients()
+    place, clients = SharedDirectory(tmp_path / "place"), all_clients()
     last: Reading = {}
     for life, kind in enumerate(kinds):
         broker = place.start(kind, **SETTINGS, **(EXPIRES if life else {}))

@@ -11,7 +11,7 @@ import pytest
 
 from compat.harness.waiting import wait_until
 from compat.storage.builder import GROUPS, Builder
-from compat.storage.place import Place
+from compat.storage.directory import SharedDirectory
 from compat.storage.reading import differences, read_all
 from compat.storage.shared_directory import recorded_cluster
 from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
@@ -20,7 +20,7 @@ from compat.storage.shared_directory.recorded_state import STATES, read, running
 
 @pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in RECORDED.glob("*.tar.xz")))
 def test_recorded_directory(name: str, tmp_path: Path) -> None:
-    place = Place(tmp_path)
+    place = SharedDirectory(tmp_path)
     recorded = unpack(name, place)
     assert len(recorded) > 1000
     broker = place.start("klamm")
@@ -38,7 +38,7 @@ def test_recorded_directory(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in STATES.glob("*.tar.xz")))
 def test_recorded_state(name: str, tmp_path: Path) -> None:
-    place = Place(tmp_path)
+    place = SharedDirectory(tmp_path)
     recorded = unpack(f"state/{name}", place)
     assert all(recorded.values())
     for _ in range(2):

@@ -14,8 +14,8 @@ import pytest
 from compat.harness.connection import COMMITTED, TIMEOUT_S, Connection, alter, create_topic, run_operation
 from compat.harness.waiting import wait_until
 from compat.storage.builder import TIMESTAMP
+from compat.storage.directory import LIVELY, SharedDirectory
 from compat.storage.librdkafka import values
-from compat.storage.place import LIVELY, Place
 from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.transactions import Producer
 from klamm.client.offsets import EARLIEST, LATEST
@@ -33,7 +33,7 @@ COMMITS, ABORTS, STAYS_OPEN = "commits", "aborts", "stays open"
 class Steps:
     """Transactions of three producers in each topic. Parts of them are removed before and after their ends."""
 
-    def __init__(self, place: Place, connection: Connection) -> None:
+    def __init__(self, place: SharedDirectory, connection: Connection) -> None:
         self.seen: dict[str, Any] = {}
         self._place, self._connection = place, connection
         self._producers = {
@@ -115,7 +115,7 @@ class Steps:
 def test_both_leave_the_same(tmp_path: Path) -> None:
     seen: dict[str, dict[str, Any]] = {}
     left: dict[str, Reading] = {}
-    places = {kind: Place(tmp_path / kind) for kind in ("klamm", "kafka")}
+    places = {kind: SharedDirectory(tmp_path / kind) for kind in ("klamm", "kafka")}
     for kind, place in places.items():
         broker = place.start(kind, **LIVELY)
         connection = Connection(place.bootstrap)

@@ -11,7 +11,7 @@ from unittest import mock
 from klamm.metadata.raft import elections, follower_role
 from klamm.metadata.raft.leader import Leader
 from klamm.metadata.raft.roles import Role
-from tests.sim.sim_in_sync import InSync, batches_of
+from tests.sim.sim_isr_checks import IsrChecker, batches_of
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -48,7 +48,7 @@ def tracebacks_fail(cluster: SimCluster) -> Iterator[None]:
         logger.setLevel(usual_level)
 
 
-class Watch:
+class NodeChecker:
     """Looks at all running nodes; what must not be becomes a failure of the cluster."""
 
     def __init__(self, cluster: SimCluster) -> None:
@@ -63,7 +63,7 @@ class Watch:
         self.snapshots_fetched = 0
         """How often a node has put a snapshot of the leader's in the place of its metadata log."""
         self._images: dict[int, tuple[str, MetadataImage]] = {}
-        self.in_sync = InSync(cluster)
+        self.in_sync = IsrChecker(cluster)
 
     @contextmanager
     def quorum(self) -> Iterator[None]:

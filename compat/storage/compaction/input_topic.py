@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from compat.harness.targets import KafkaTarget, Target, log4j_settings
+from compat.storage.directory import KlammAsKafka
 from compat.storage.librdkafka import Producer
-from compat.storage.place import KlammAsKafka
 
 TOPIC = "compacted"
 TOPIC_CONFIG: Mapping[str, str] = {

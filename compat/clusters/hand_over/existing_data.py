@@ -38,7 +38,7 @@ Digest = tuple[int, int]
 """The number of records in a partition, and a checksum of their offsets, timestamps and values."""
 
 
-class Stock:
+class ExistingData:
     """Creates all of it."""
 
     def __init__(self, bootstrap: str, megabytes: int, partitions: int, violations: list[str]) -> None:

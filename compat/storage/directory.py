@@ -60,7 +60,7 @@ class KlammAsKafka(KlammTarget):
         )
 
 
-class Place:
+class SharedDirectory:
     """A directory with a data directory in it."""
 
     def __init__(self, directory: Path, ports: tuple[int, int] | None = None) -> None:
@@ -112,9 +112,9 @@ class Place:
         self._lives += 1
         return self.directory / f"{self._lives:02d}-{kind}"
 
-    def copy(self, name: str) -> Place:
+    def copy(self, name: str) -> SharedDirectory:
         """A copy of the directory in a new place with the same ports."""
-        other = Place(self.directory.parent / name, self.ports)
+        other = SharedDirectory(self.directory.parent / name, self.ports)
         shutil.copytree(self.data_dir, other.data_dir)
         return other
 

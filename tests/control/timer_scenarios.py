@@ -265,7 +265,7 @@ class Classic:
         return errors.name_of(ask(self.wire, "Heartbeat", 3, **self._identity()).error_code)
 
 
-class Assigned:
+class HeartbeatMember:
     """A member of a consumer, share or streams group, on a connection of its own."""
 
     def __init__(self, world, kind, **more):
@@ -297,7 +297,7 @@ class Assigned:
 def join(world, kind, count):
     """The members of a new group. Their sessions begin now."""
     if kind != "classic":
-        members = [Assigned(world, kind) for _ in range(count)]
+        members = [HeartbeatMember(world, kind) for _ in range(count)]
     else:
         members = [Classic(world, version=3) for _ in range(count)]  # a group with only a pending id may expire
         for number, member in enumerate(members, 1):
@@ -489,7 +489,7 @@ class Sharing:
     """A member of a share group with its session."""
 
     def __init__(self, world):
-        self.world, self.member = world, Assigned(world, "share")
+        self.world, self.member = world, HeartbeatMember(world, "share")
         self._wire, self._epoch = world.connect(world.leader()), 0
         self._topic_id = world.client.metadata([world.name]).topics[0].topic_id
         world.alive.append(self.member)

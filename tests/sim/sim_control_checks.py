@@ -13,7 +13,7 @@ from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest
 from klamm.kproto.records import Record, batches, build_batch, iter_records
-from tests.sim.sim_client import Client, Coordinator, NotNow
+from tests.sim.sim_client import Client, Coordinator, RetriableFailure
 from tests.sim.sim_history import Violation
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class SteadyMember:
         while True:
             try:
                 code = await (self._join() if self._generation < 0 else self._beat())
-            except NotNow:
+            except RetriableFailure:
                 code = errors.NETWORK_EXCEPTION
             if code == errors.UNKNOWN_MEMBER_ID:
                 self.removals += self._generation >= 0
@@ -72,7 +72,7 @@ class SteadyMember:
 
 
 @dataclass
-class Written:
+class AcknowledgedRecord:
     """An acknowledged record. The times are those of the simulation."""
 
     offset: int
@@ -95,13 +95,13 @@ class Writer:
 
     def __init__(self, client: Client, topic: str) -> None:
         self.client, self.key = client, (topic, 0)
-        self.written: list[Written] = []
+        self.written: list[AcknowledgedRecord] = []
 
     async def run(self) -> None:
         while True:
             try:
                 await self._write(b"%d" % self.client.random.randrange(3))
-            except NotNow:
+            except RetriableFailure:
                 pass
             await self.client.rest(200)
 
@@ -114,7 +114,7 @@ class Writer:
         if row.error_code:
             self.client.forget_leader(self.key)
         else:
-            self.written.append(Written(row.base_offset, key, sent_ms, cluster.loop.now_ms))
+            self.written.append(AcknowledgedRecord(row.base_offset, key, sent_ms, cluster.loop.now_ms))
 
     def check_kept(self, log: PartitionLog, advances: list[Advance]) -> None:
         """Raises Violation if retention has deleted a record that cannot be old enough."""

@@ -22,7 +22,7 @@ Key = tuple[bytes, int]
 """Topic id and partition."""
 
 
-class InSync:
+class IsrChecker:
     """Partitions with one replica only are not looked at."""
 
     def __init__(self, cluster: SimCluster) -> None:
@@ -67,7 +67,7 @@ class InSync:
         for offset, data in rows.items():
             if committed.setdefault(offset, data) != data:
                 self._fail(partition.log, f"{leader} commits another batch at {offset} than was committed there")
-            if not partition.topic.startswith("__") and not tells_its_time(data):
+            if not partition.topic.startswith("__") and not has_max_timestamp(data):
                 self._fail(partition.log, f"the header at {offset} has another highest timestamp than its records")
         self._ends[key] = max(self._ends.get(key, 0), partition.log.high_watermark)
         end = partition.log.high_watermark
@@ -127,7 +127,7 @@ class InSync:
         self.cluster.fail(f"I3: {log.topic}-{log.partition}: {what}")
 
 
-def tells_its_time(data: bytes) -> bool:
+def has_max_timestamp(data: bytes) -> bool:
     """Whether a batch's header has the highest timestamp of its records: retention and searches by time rest on it."""
     (batch,) = batches(data)
     return batch.is_control or batch.max_timestamp == max(record.timestamp for record in iter_records(batch))

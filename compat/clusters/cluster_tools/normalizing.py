@@ -43,7 +43,7 @@ class Names:
         return re.sub(_UUID, "<id>", text)
 
 
-def normal(text: str, names: Names, hide: Mapping[str, str] | None = None) -> tuple[str, ...]:
+def normalize(text: str, names: Names, hide: Mapping[str, str] | None = None) -> tuple[str, ...]:
     """The lines that are not empty; blanks in a row are one, stack traces and log lines are left out."""
     lines = []
     for line in text.splitlines():

@@ -9,7 +9,7 @@ from collections import Counter
 from compat.chaos.loop import Row
 
 
-class Experience:
+class ClientImpact:
     """Thread-safe. A pause is the time between two successes of a client on one partition."""
 
     def __init__(self) -> None:

@@ -91,7 +91,7 @@ def outside_port(cluster: Cluster, node_id: int) -> int:
     return int(listeners.partition("OUTSIDE://127.0.0.1:")[2].partition(",")[0])
 
 
-class Surroundings:
+class FunctionalEnvironment:
     """Toxiproxy and `docker` for a running cluster; `environment` is what the tests need to find them."""
 
     def __init__(self, cluster: Cluster, toxiproxy: Path, folder: Path) -> None:
