@@ -21,22 +21,26 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from compat.bench import brokers, cluster, goals, growth, plot, protection, report
-from compat.bench.clients import ClientSends, sent_by
-from compat.bench.cluster_ready import ClusterReady
-from compat.bench.connections import Connections, IdleConnections
-from compat.bench.fetch import Fetch, FetchSealed, Read1, Read100
-from compat.bench.groups import GroupMemory, Groups
-from compat.bench.java_perf import JavaConsume, JavaLz4, JavaProduce, JavaTuned
-from compat.bench.latency import BesideLarge, EndToEnd, Rate, Rates
-from compat.bench.librdkafka import LibrdkafkaConsume, LibrdkafkaProduce
-from compat.bench.loaded_memory import LoadedMemory
-from compat.bench.log_scale import ManyPartitions, Recovery
+from compat.bench import brokers, cluster, goals, plot, protection, report
 from compat.bench.measure import load_average
-from compat.bench.metadata import Metadata
 from compat.bench.metrics import SENDERS
-from compat.bench.other_rules import OtherRules
-from compat.bench.produce import (
+from compat.bench.run import COLD_SHARE, Run, Servers, note
+from compat.bench.side import loadgen
+from compat.bench.subject import FULL, SHORT, TURN, Subject
+from compat.bench.workloads import growth
+from compat.bench.workloads.clients import ClientSends, sent_by
+from compat.bench.workloads.cluster_ready import ClusterReady
+from compat.bench.workloads.connections import Connections, IdleConnections
+from compat.bench.workloads.fetch import Fetch, FetchSealed, Read1, Read100
+from compat.bench.workloads.groups import GroupMemory, Groups
+from compat.bench.workloads.java_perf import JavaConsume, JavaLz4, JavaProduce, JavaTuned
+from compat.bench.workloads.latency import BesideLarge, EndToEnd, Rate, Rates
+from compat.bench.workloads.librdkafka import LibrdkafkaConsume, LibrdkafkaProduce
+from compat.bench.workloads.loaded_memory import LoadedMemory
+from compat.bench.workloads.log_scale import ManyPartitions, Recovery
+from compat.bench.workloads.metadata import Metadata
+from compat.bench.workloads.other_rules import OtherRules
+from compat.bench.workloads.produce import (
     Append1,
     Append100,
     ManyConnections,
@@ -47,15 +51,12 @@ from compat.bench.produce import (
     TinyPipelined,
     TinyProduce,
 )
-from compat.bench.rebalance import Rebalance, Rebalance1000
-from compat.bench.run import COLD_SHARE, Run, Servers, note
-from compat.bench.services import ServicesStart, WatchedProduce
-from compat.bench.share_groups import ShareGroups
-from compat.bench.side import loadgen
-from compat.bench.sizes import FetchSizes, ProduceSizes
-from compat.bench.startup import IdleMemory, Restart, Startup
-from compat.bench.subject import FULL, SHORT, TURN, Subject
-from compat.bench.transactions import ReadCommitted, Transactions
+from compat.bench.workloads.rebalance import Rebalance, Rebalance1000
+from compat.bench.workloads.services import ServicesStart, WatchedProduce
+from compat.bench.workloads.share_groups import ShareGroups
+from compat.bench.workloads.sizes import FetchSizes, ProduceSizes
+from compat.bench.workloads.startup import IdleMemory, Restart, Startup
+from compat.bench.workloads.transactions import ReadCommitted, Transactions
 from compat.harness.kafka_jars import ROOT
 
 _STARTS = (ClusterReady(), Startup(), IdleMemory())

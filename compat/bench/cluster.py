@@ -11,14 +11,14 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from compat.bench.cluster_scale import scale
 from compat.bench.cluster_side import ClusterSide, fresh_cluster
-from compat.bench.failover import ControllerKilled, ControllerStopped, LeaderKilled, LeaderStopped
 from compat.bench.metrics import CLUSTER_SIZES
-from compat.bench.replicated import ReplicatedJava, ReplicatedLibrdkafka, ReplicatedRate
 from compat.bench.run import Run, note
 from compat.bench.subject import SHORT, WARM, Length, Subject
-from compat.bench.transactions import ReplicatedTransactions
+from compat.bench.workloads.cluster_scale import scale
+from compat.bench.workloads.failover import ControllerKilled, ControllerStopped, LeaderKilled, LeaderStopped
+from compat.bench.workloads.replicated import ReplicatedJava, ReplicatedLibrdkafka, ReplicatedRate
+from compat.bench.workloads.transactions import ReplicatedTransactions
 
 SIDES = ("klamm", "kafka")
 SUBJECTS: tuple[Subject, ...] = (

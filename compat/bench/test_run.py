@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from compat.bench import brokers, first_record, report
-from compat.bench.clients import sent_by
 from compat.bench.measure import cpu_s
 from compat.bench.metrics import SENDERS
 from compat.bench.run import Run, warm
 from compat.bench.side import Side, loadgen
-from compat.bench.startup import started
 from compat.bench.subject import TURN, Figures, Length, Subject
+from compat.bench.workloads.clients import sent_by
+from compat.bench.workloads.startup import started
 from klamm.client.wire_client import WireClient
 
 

@@ -5,13 +5,13 @@ requests a second.
 from __future__ import annotations
 
 from compat.bench.cluster_side import ClusterSide
-from compat.bench.java_perf import JavaTuned
-from compat.bench.java_perf import produce as java_produce
-from compat.bench.latency import RATE
-from compat.bench.librdkafka import RECORD_BYTES
-from compat.bench.librdkafka import produce as librdkafka_produce
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
+from compat.bench.workloads.java_perf import JavaTuned
+from compat.bench.workloads.java_perf import produce as java_produce
+from compat.bench.workloads.latency import RATE
+from compat.bench.workloads.librdkafka import RECORD_BYTES
+from compat.bench.workloads.librdkafka import produce as librdkafka_produce
 
 PARTITIONS = 6
 

@@ -15,10 +15,10 @@ from urllib.parse import urljoin
 
 from compat.bench.brokers import Klamm
 from compat.bench.measure import memory
-from compat.bench.produce import Produce16k, TinyProduce
 from compat.bench.side import Side
-from compat.bench.startup import REST_S
 from compat.bench.subject import Figures, Length, Subject
+from compat.bench.workloads.produce import Produce16k, TinyProduce
+from compat.bench.workloads.startup import REST_S
 
 SERVICES: Final = ("registry", "rest", "metrics", "console", "http")
 """`http` runs all of them."""

@@ -14,8 +14,8 @@ from compat.bench.brokers import ON_DISK, Klamm
 from compat.bench.first_record import until_served
 from compat.bench.metrics import GROWTH_SIZES
 from compat.bench.side import Side
-from compat.bench.startup import started
 from compat.bench.subject import Figures, Length, Subject
+from compat.bench.workloads.startup import started
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest as Heartbeat
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatResponse, TopicPartitions

@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 
 from compat.bench.brokers import ON_DISK, Klamm
-from compat.bench.produce import TinyProduce
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
+from compat.bench.workloads.produce import TinyProduce
 from klamm.client import quotas
 from klamm.client.blocking import Client
 

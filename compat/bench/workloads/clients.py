@@ -1,4 +1,4 @@
-"""Measures the broker's CPU time when real client libraries send one record at a time (see senders/)."""
+"""Measures the broker's CPU time when real client libraries send one record at a time (see ../senders/)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ VALUE: Final = json.dumps(
     {"order": 1042, "items": [{"article": f"A-{number}", "quantity": 1, "currency": "EUR"} for number in range(5)]}
 )
 """About 300 bytes. Some libraries only compress a batch if that makes it smaller."""
-_SOURCES: Final = Path(__file__).resolve().parent / "senders"
+_SOURCES: Final = Path(__file__).resolve().parents[1] / "senders"
 _FIRST_S: Final = 0.2
 """Steps that do not count: the client connects, and gets its producer id."""
 

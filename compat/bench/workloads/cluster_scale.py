@@ -10,9 +10,9 @@ import time
 from functools import partial
 from pathlib import Path
 
-from compat.bench import metadata
 from compat.bench.cluster_side import CLUSTER_OVERRIDES, ClusterSide, fresh_cluster
 from compat.bench.subject import Figures
+from compat.bench.workloads import metadata
 from compat.harness.cluster_view import active_controller, view
 from compat.harness.waiting import wait_until
 
