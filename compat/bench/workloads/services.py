@@ -5,7 +5,6 @@ console is open.
 from __future__ import annotations
 
 import json
-import threading
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 from compat.bench.workloads.produce import Produce16k, TinyProduce
 from compat.bench.workloads.startup import REST_S
+from compat.harness.background import repeating
 
 SERVICES: Final = ("registry", "rest", "metrics", "console", "http")
 """`http` runs all of them."""
@@ -57,20 +57,13 @@ class ServicesStart(Subject):
 @contextmanager
 def watching(console: str) -> Iterator[None]:
     """Receive what the console's first page shows, as an open browser does."""
-    is_over = threading.Event()
+    with urllib.request.urlopen(urljoin(console, f"/api/live?{_PAGE}"), timeout=30) as stream:
 
-    def watch() -> None:
-        with urllib.request.urlopen(urljoin(console, f"/api/live?{_PAGE}"), timeout=30) as stream:
-            while not is_over.is_set():
-                assert stream.readline(), "the console has ended the stream"
+        def read_line() -> None:
+            assert stream.readline(), "the console has ended the stream"
 
-    thread = threading.Thread(target=watch)
-    thread.start()
-    try:
-        yield
-    finally:
-        is_over.set()
-        thread.join()
+        with repeating(read_line):
+            yield
 
 
 class WatchedProduce(Subject):

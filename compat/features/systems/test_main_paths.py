@@ -11,7 +11,6 @@ import socket
 import subprocess
 import sys
 import sysconfig
-import threading
 import urllib.request
 from contextlib import ExitStack, contextmanager
 
@@ -19,6 +18,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from compat.harness.background import repeating
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster
 
@@ -98,28 +98,6 @@ def read(config, topic):
         consumer.close()
 
 
-@contextmanager
-def meanwhile(work):
-    """Repeat `work` on a thread. Its first error fails the test."""
-    is_over, failures = threading.Event(), []
-
-    def repeat():
-        try:
-            while not is_over.is_set():
-                work()
-        except BaseException as error:
-            failures.append(error)
-
-    thread = threading.Thread(target=repeat)
-    thread.start()
-    try:
-        yield
-    finally:
-        is_over.set()
-        thread.join()
-    assert failures == []
-
-
 def fetch(url, body=None):
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data, {"Content-Type": "application/json"})
@@ -163,7 +141,7 @@ def test_the_fixture_of_the_readme(tmp_path):
 def test_retention_while_clients_read_and_write(tmp_path):
     with started(tmp_path) as broker:
         create(broker.config, "t", {"segment.bytes": 1 << 20, "retention.bytes": 2 << 20})
-        with meanwhile(lambda: read(broker.config, "t")):
+        with repeating(lambda: read(broker.config, "t")):
             for _ in range(10):
                 produce(broker.config, "t", [(None, b"\n" * 10_000)] * 200)
         files = tmp_path / "klamm-data/t-0"
@@ -177,7 +155,7 @@ def test_compaction_of_20_mb_while_clients_read(tmp_path):
     with started(tmp_path) as broker:
         create(broker.config, "t", {"segment.bytes": 1 << 20})
         produce(broker.config, "t", rows)
-        with meanwhile(lambda: read(broker.config, "t")):
+        with repeating(lambda: read(broker.config, "t")):
             broker.command("topics", "alter-config", "t", "--set", "cleanup.policy=compact")
             wait_until(lambda: len(read(broker.config, "t")) < 1200, broker.log.read_text, timeout_s=TIMEOUT_S)
         assert {key: value for _, key, value in read(broker.config, "t")} == dict(rows)
@@ -195,7 +173,7 @@ def test_deletion_under_writes(tmp_path):
 
         for _ in range(5):
             create(broker.config, "t", {"segment.bytes": 1 << 20})
-            with meanwhile(write):
+            with repeating(write):
                 produce(broker.config, "t", [(None, b"old" * 100_000)] * 5)
                 admin.delete_topics(["t"])["t"].result()
         producer.flush(TIMEOUT_S)
