@@ -21,6 +21,7 @@ _EXTRACTED = ("README.md", "docs", "tests", "container", "pyproject.toml")
 _PUBLIC = re.compile(r"klamm\.(testing(\.wire)?|kproto\.(errors|catalog|messages\..*))")
 """The modules that the manual names. An import from one of these is never adapted."""
 _HERE = Path(__file__).parent
+_RENAMED: dict[str, str] = tomllib.loads((_HERE / "renamed.toml").read_text("utf-8"))
 
 
 class MissingCommit(Exception):
@@ -72,6 +73,7 @@ def with_current_imports(source: str) -> str:
     A name that no longer exists becomes an object that fails when it is used. The tests of the file that do not need
     it can then still run.
     """
+    source = re.sub(r'(?<=")klamm\.[\w.]+(?=")', lambda path: _renamed(path[0]), source)  # targets of monkeypatch
     lines = source.split("\n")
     for node in ast.walk(ast.parse(source)):
         if (
@@ -88,8 +90,17 @@ def with_current_imports(source: str) -> str:
     return "\n".join(lines)
 
 
+def _renamed(path: str) -> str:
+    """Return the current form of a dotted name, according to renamed.toml."""
+    old = max((each for each in _RENAMED if f"{path}.".startswith(f"{each}.")), key=len, default=None)
+    return path if old is None else _RENAMED[old] + path.removeprefix(old)
+
+
 def _import_of(module: str, alias: ast.alias) -> str:
     bound = alias.asname or alias.name
+    if (renamed := _renamed(f"{module}.{alias.name}")) != f"{module}.{alias.name}":
+        module, _, name = renamed.rpartition(".")
+        alias = ast.alias(name, bound)
     if (current := module if _exists(module, alias.name) else _moved_to(module, alias.name)) is None:
         return f"from {__package__}.plugin import Removed as _Removed; {bound} = _Removed('{module}.{alias.name}')"
     return f"from {current} import {ast.unparse(alias)}"
