@@ -34,7 +34,7 @@ def test_links(page):
         target = (page.parent / path).resolve() if path else page
         assert target.exists(), path
         assert page not in MANUAL or target.is_relative_to(ROOT / "docs"), f"{path} is not part of the site"
-        if fragment:
+        if fragment and target.name != "python-api.md":  # `make docs` creates and checks the anchors of that page
             assert fragment in map(anchor, re.findall(r"^#+ (.*)", text(target), re.MULTILINE)), f"{path}#{fragment}"
 
 

@@ -60,7 +60,8 @@ class RuleKeys(TypedDict, total=False):
     error: str | int
     forward: bool
     whole: bool
-    ms: Duration
+    ms: float | str | timedelta
+    """The delay. A plain number means milliseconds here; a duration such as "2s" works too."""
     bytes: int
     bytes_per_s: int
     name: str
@@ -161,6 +162,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.CreatedTopic:
         """Create a topic, and wait until it accepts records.
 
+        In Python, this returns None, and raises `KafkaError` if Kafka refuses the topic, for example because it exists.
+
         Args:
             topic: The topic's name.
             partitions: The number of partitions.
@@ -206,7 +209,10 @@ class Controls(ABC, Generic[FaultHandle]):
         hits: int | None = None,
         timeout: Duration | None = None,
     ) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
-        """Wait for a stable group, a lag, a number of records, or the hits of a fault rule.
+        """Wait until a group is stable or has caught up, a topic has records, or a fault rule has been applied.
+
+        The result depends on the arguments: a `GroupState` for `group`, a `GroupLag` for `group` with `lag`, a
+        `RecordCount` for `topic`, and a `RuleState` for `fault`.
 
         Args:
             group: Wait until this group is stable and its members are fetching, or with `lag` until it has caught up.
@@ -290,7 +296,7 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> FaultHandle:
         """Add a fault rule, which injects a failure into the client requests that it matches.
 
-        In Python, the result is a context manager that removes the rule, and fails if the rule was never applied.
+        In Python, the result is a `Fault`. As a context manager, it removes the rule and fails if it was never applied.
 
         Args:
             do: The failure to inject.
@@ -432,10 +438,20 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
+    @overload
+    def restore(
+        self, id: results.SnapshotId | int, *, details: Literal[True], timeout: Duration | None = None
+    ) -> results.RestoreDetails: ...
+
+    @overload
+    def restore(
+        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = None
+    ) -> results.Restored: ...
+
     @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True)
     def restore(
         self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = None
-    ) -> results.Restored:
+    ) -> results.Restored | results.RestoreDetails:
         """Return to a snapshot, and delete everything that was written since.
 
         Clients can stay connected. A snapshot can be restored any number of times.

@@ -33,7 +33,7 @@ class ControlError(ClusterError):
 
 
 class ControlTimeoutError(ControlError, TimeoutError):
-    """A control has timed out. The message says what it was waiting for."""
+    """A control has timed out. The message says what it was waiting for. This is also a `TimeoutError`."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self.status, self.message, self.saw)  # OSError would pickle other attributes

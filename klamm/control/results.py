@@ -20,7 +20,7 @@ class Record(NamedTuple):
 
 
 class Deletion(TypedDict):
-    """What a reset has deleted. `deleted` has the names by kind, such as "topics"; `text` says it in a sentence."""
+    """What was deleted. `deleted` has the names by kind, such as "topics"; `text` says it in a sentence."""
 
     cluster_id: str
     deleted: dict[str, list[str]]
@@ -85,7 +85,11 @@ class RecordCount(TypedDict):
 
 
 class RuleState(TypedDict):
-    """A fault rule and how often it was applied. `saw` describes requests that it did not match."""
+    """A fault rule and how often it was applied.
+
+    A reset restarts the rules that were given at startup, and moves their `hits` to `hits_before_reset`. `saw`
+    describes requests that the rule did not match.
+    """
 
     id: int
     rule: str
@@ -190,9 +194,10 @@ class SnapshotId(TypedDict):
 
 
 class Restored(TypedDict):
-    """The number of group members that rejoined after a restore. With `details`, it has the keys of `Deletion` too."""
+    """The number of group members that have rejoined after a restore."""
 
     rejoined_members: int
-    cluster_id: NotRequired[str]
-    deleted: NotRequired[dict[str, list[str]]]
-    text: NotRequired[str]
+
+
+class RestoreDetails(Restored, Deletion):
+    """The result of `restore` with `details`, which also says what was deleted."""

@@ -40,14 +40,22 @@ KEYS: Final = {
     "whole",
 }  # fmt: skip
 _CLIENT_ERROR_NAMES: Final = {
+    "CORRUPT_RECORD": "CORRUPT_MESSAGE",
+    "GROUP_COORDINATOR_NOT_AVAILABLE": "COORDINATOR_NOT_AVAILABLE",
+    "GROUP_LOAD_IN_PROGRESS": "COORDINATOR_LOAD_IN_PROGRESS",
+    "INVALID_CONFIGURATION": "INVALID_CONFIG",
+    "INVALID_FETCH_REQUEST": "INVALID_FETCH_SIZE",
+    "INVALID_MESSAGE": "CORRUPT_MESSAGE",
     "INVALID_MSG": "CORRUPT_MESSAGE",
     "INVALID_MSG_SIZE": "INVALID_FETCH_SIZE",
     "INVALID_REPLICATION_ASSIGNMENT": "INVALID_REPLICA_ASSIGNMENT",
     "INVALID_TOPIC": "INVALID_TOPIC_EXCEPTION",
     "MESSAGE_SIZE_TOO_LARGE": "MESSAGE_TOO_LARGE",
     "MSG_SIZE_TOO_LARGE": "MESSAGE_TOO_LARGE",
+    "NOT_COORDINATOR_FOR_GROUP": "NOT_COORDINATOR",
     "NOT_LEADER_FOR_PARTITION": "NOT_LEADER_OR_FOLLOWER",
     "STALE_CTRL_EPOCH": "STALE_CONTROLLER_EPOCH",
+    "STALE_LEADER_EPOCH_CODE": "NETWORK_EXCEPTION",
     "TOPIC_EXCEPTION": "INVALID_TOPIC_EXCEPTION",
     "UNKNOWN": "UNKNOWN_SERVER_ERROR",
     "UNKNOWN_TOPIC_OR_PART": "UNKNOWN_TOPIC_OR_PARTITION",
@@ -235,9 +243,17 @@ def _api_keys(value: Any) -> set[int]:
     return keys
 
 
+def _kafka_error_name(name: str) -> str:
+    """Translate a client's name for an error, such as `NotLeaderForPartitionError`, into Kafka's constant."""
+    words = re.sub("(?<=[a-z])(?=[A-Z])", "_", name).upper().removeprefix("RD_KAFKA_RESP_ERR_")
+    for each in (words, re.sub("_(ERROR|EXCEPTION)$", "", words)):
+        if hasattr(errors, each) or each in _CLIENT_ERROR_NAMES:
+            return _CLIENT_ERROR_NAMES.get(each, each)
+    return name.upper()
+
+
 def _error_code(value: Any) -> int:
-    text = str(value).strip().upper()
-    text = _CLIENT_ERROR_NAMES.get(text, text)
+    text = _kafka_error_name(str(value).strip())
     code = int(text) if re.fullmatch("-?[0-9]{1,5}", text) else getattr(errors, text, None)
     if not isinstance(code, int) or (
         code != errors.UNKNOWN_SERVER_ERROR and errors.info(code).name == "UNKNOWN_SERVER_ERROR"

@@ -88,8 +88,15 @@ def test_a_file_that_has_no_rules(text: str) -> None:
         read_rules(text, is_json=False)
 
 
-def test_an_error_can_have_the_name_that_librdkafka_prints():
+def test_an_error_can_have_the_name_that_a_client_prints():
+    import aiokafka.errors
+    import kafka.errors
     from confluent_kafka import KafkaError
 
-    for name in ("NOT_LEADER_FOR_PARTITION", "UNKNOWN_TOPIC_OR_PART", "MSG_SIZE_TOO_LARGE", "INVALID_MSG", "UNKNOWN"):
-        assert parse_rule(f"do=error,error={name}").error == getattr(KafkaError, name)
+    codes = {name: getattr(KafkaError, name) for name in dir(KafkaError) if name.isupper() and name[0] != "_"}
+    codes["RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART"] = 3
+    for library in (aiokafka.errors, kafka.errors):
+        codes |= {name: each.errno for name, each in vars(library).items() if getattr(each, "errno", None)}
+    del codes["NO_ERROR"], codes["IncompatibleBrokerVersion"]  # no broker sends these
+    assert len(codes) > 200
+    assert {name: parse_rule(f"do=error,error={name}").error for name in codes} == codes

@@ -62,10 +62,8 @@ def _result_lines(declaration: Declaration) -> Iterator[str]:
     for is_list, name in re.findall(r"(list\[)?results\.(\w+)", annotation):
         result = getattr(results, name)
         keys = ", ".join(f"`{key}`" for key in result.__annotations__)
-        text = paragraph(
-            f"{result.__doc__} {'The result is a list of these, with' if is_list else 'It has'} the keys {keys}.",
-            indent="  ",
-        )
+        label = f"{'A list of ' * bool(is_list)}[`{name}`](python-api.md#klamm.control.results.{name})"
+        text = paragraph(f"{label} with {keys}: {result.__doc__[0].lower()}{result.__doc__[1:]}", indent="  ")
         yield f"- {text.lstrip()}"
 
 

@@ -18,8 +18,23 @@ _EXCEPTIONS: Final = """\
 | `ValueError` | An argument of `Cluster` is invalid. The exception is also a `ClusterError`. |
 | `klamm.testing.ClusterError` | A node fails to start, for example because of an invalid setting or a busy port. \
 It is also raised if you use a cluster, node or service that is not running. |
-| `klamm.testing.ControlError` | A control fails or times out. This is a subclass of `ClusterError`. |
+| `klamm.testing.ControlError` | A control fails. This is a subclass of `ClusterError`. |
+| `klamm.testing.ControlTimeoutError` | A control times out. This is a subclass of `ControlError` and `TimeoutError`. |
 | `klamm.kproto.errors.KafkaError` | The cluster rejects a method's request. `code` is Kafka's error code. |"""
+_HANDLES: Final = ("klamm.testing.ClusterNode", "klamm.testing.Fault")
+"""The classes that users get from a cluster, and do not construct."""
+_NO_CONSTRUCTOR: Final = "\n    options:\n      merge_init_into_class: false"
+_TYPES: Final = (
+    "Duration",
+    "Settings",
+    "Keep",
+    "KeptKind",
+    "NodeAction",
+    "FaultAction",
+    "FaultHandle",
+    "RuleKeys",
+    "Numbers",
+)
 _KAFKA_ERRORS: Final = ("klamm.kproto.errors.KafkaError", "klamm.kproto.errors.ProtocolError")
 _PROTOCOL: Final = ("klamm.testing.wire.WireClient", "klamm.kproto.catalog.message_class")
 
@@ -30,7 +45,12 @@ def page() -> str:
     blocks = [
         paragraph(_INTRODUCTION),
         "## Clusters",
-        *(f"::: {name}" for name in names if name not in errors),
+        *(f"::: {name}{_NO_CONSTRUCTOR * (name in _HANDLES)}" for name in names if name not in errors),
+        f"::: klamm.testing.aio.AsyncControls{_NO_CONSTRUCTOR}\n      members: false",
+        "## Argument types",
+        *(f"::: klamm.control.declarations.{name}\n    options:\n      show_attribute_values: true" for name in _TYPES),
+        "## Result types",
+        "::: klamm.control.results\n    options:\n      show_root_heading: false\n      show_root_toc_entry: false",
         "## Exceptions",
         _EXCEPTIONS,
         *(f"::: {name}\n    options:\n      inherited_members: false" for name in (*errors, *_KAFKA_ERRORS)),

@@ -18,12 +18,13 @@ def blocking(cluster: Cluster) -> None:
     assert_type(cluster.records("orders"), list[Record])
     with cluster.fault("delay", api="Produce", ms=timedelta(seconds=1)) as fault:
         assert_type(cluster.wait(fault=fault)["hits"], int)
-    cluster.restore(cluster.snapshot())
+    assert_type(cluster.restore(cluster.snapshot(), details=True)["text"], str)
 
     cluster.fault("lose_responce")  # type: ignore[arg-type]
     cluster.fault("drop", topik="orders")  # type: ignore[call-arg]
     cluster.wait(group="billing", records=3)  # type: ignore[call-overload]
     cluster.compact("orders")["removed"]  # type: ignore[typeddict-item]
+    cluster.restore(1)["text"]  # type: ignore[typeddict-item]
     cluster.reset(keep=["user"])  # type: ignore[list-item]
     cluster.node(1, "pause")  # type: ignore[arg-type]
 

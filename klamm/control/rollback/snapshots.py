@@ -13,6 +13,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, cast
 
+from klamm.control import results
 from klamm.control.advance import ClusterAges, remember_ages
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
@@ -34,7 +35,6 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control import results
     from klamm.coordinators.transactions.transaction import Transaction
     from klamm.server.node import Node as Server
 
@@ -87,7 +87,7 @@ async def snapshot(call: ControlCall) -> results.SnapshotId:
     return {"id": len(taken)}
 
 
-async def restore(call: ControlCall, *, id: int, details: bool) -> results.Restored:
+async def restore(call: ControlCall, *, id: int, details: bool) -> results.Restored | results.RestoreDetails:
     nodes, snapshots = await _nodes_in_memory(call, "restore"), call.cluster.singleton(Snapshots)
     if not 1 <= id <= len(snapshots.taken):
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
@@ -124,7 +124,9 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         rejoined = await members.await_aware(call)
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
     deletion = report_deletion(call, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS)
-    return {"rejoined_members": rejoined, **deletion} if details else {"rejoined_members": rejoined}
+    if details:
+        return results.RestoreDetails(rejoined_members=rejoined, **deletion)
+    return results.Restored(rejoined_members=rejoined)
 
 
 async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:
