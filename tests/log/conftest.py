@@ -22,7 +22,7 @@ from tests.clock import FakeClock
 from tests.log.data_directory import make_data_directory
 
 
-class Lab:
+class LogHarness:
     """A disk, a clock and the logs on them. `open` recovers what is on the disk."""
 
     def __init__(self) -> None:
@@ -80,8 +80,8 @@ class Lab:
 
 
 @pytest.fixture
-def lab() -> Lab:
-    return Lab()
+def harness() -> LogHarness:
+    return LogHarness()
 
 
 @pytest.fixture(scope="module")

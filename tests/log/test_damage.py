@@ -15,7 +15,7 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers import producer_snapshot
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 CORPUS = Path(__file__).parents[1] / "data" / "damage" / "corpus.jsonl.xz"
 DIRECTORY = "/data/d-0"
@@ -24,17 +24,17 @@ SETTINGS = json.loads(LINES[0])["settings"]
 ROWS = [json.loads(line) for line in LINES[1:]]
 
 
-def filled(row: dict[str, Any]) -> Lab:
-    lab = Lab()
-    lab.disk.make_directory(DIRECTORY)
+def filled(row: dict[str, Any]) -> LogHarness:
+    harness = LogHarness()
+    harness.disk.make_directory(DIRECTORY)
     for name, (data, size) in row["files"].items():
-        lab.disk.write_atomic(f"{DIRECTORY}/{name}", base64.b64decode(data).ljust(size, b"\0"))
-    return lab
+        harness.disk.write_atomic(f"{DIRECTORY}/{name}", base64.b64decode(data).ljust(size, b"\0"))
+    return harness
 
 
-def opened(lab: Lab, row: dict[str, Any]) -> dict[str, Any]:
+def opened(harness: LogHarness, row: dict[str, Any]) -> dict[str, Any]:
     """What klamm recovers from the copy: offsets, and the files after the close."""
-    log_dir = lab.log_dir()
+    log_dir = harness.log_dir()
     log_dir.producer_id_expiration_ms = 1 << 60
     try:
         log = recovery.open_log(
@@ -53,15 +53,15 @@ def opened(lab: Lab, row: dict[str, Any]) -> dict[str, Any]:
     log.update_high_watermark(log.log_end_offset)
     offsets = [log.log_start_offset, log.log_end_offset, log.last_stable_offset, recovery_point]
     log.close()
-    return {"offsets": offsets, **facts(lab)}
+    return {"offsets": offsets, **facts(harness)}
 
 
-def facts(lab: Lab) -> dict[str, Any]:
+def facts(harness: LogHarness) -> dict[str, Any]:
     told: dict[str, Any] = {"log": {}, "index": {}, "timeindex": {}, "txnindex": {}, "snapshots": {}, "epochs": []}
     forms = {"index": ">ii", "timeindex": ">qi", "txnindex": ">hqqqq"}
-    for name in lab.disk.list_directory(DIRECTORY):
+    for name in harness.disk.list_directory(DIRECTORY):
         stem, _, kind = name.partition(".")
-        data = lab.disk.read(f"{DIRECTORY}/{name}")
+        data = harness.disk.read(f"{DIRECTORY}/{name}")
         if name == "leader-epoch-checkpoint":
             told["epochs"] = [list(row) for row in LeaderEpochs.decode(data).entries()]
         elif len(stem) != 20 or not stem.isdigit():
@@ -106,10 +106,10 @@ def test_most_of_it_is_equal() -> None:
 
 @pytest.mark.parametrize("row", ROWS, ids=[row["label"] for row in ROWS])
 def test_a_second_start_finds_the_same(row: dict[str, Any]) -> None:
-    lab = filled(row)
-    first = opened(lab, row)
+    harness = filled(row)
+    first = opened(harness, row)
     if "refused" not in first:
         start, end, *_ = first["offsets"]
-        again = opened(lab, {**row, "is_clean": True, "recovery_point": end, "log_start": start})
+        again = opened(harness, {**row, "is_clean": True, "recovery_point": end, "log_start": start})
         assert again["offsets"][:3] == first["offsets"][:3]
         assert (again["log"], again["epochs"]) == (first["log"], first["epochs"])

@@ -80,31 +80,31 @@ def test_an_import_keeps_its_descriptor_while_others_use_files(tmp_path: Path, u
 
 
 def test_a_directory_stays_online_without_descriptors(
-    lab: Any, tmp_path: Path, use_up: Callable[[], list[int]]
+    harness: Any, tmp_path: Path, use_up: Callable[[], list[int]]
 ) -> None:
-    lab.disk = RealDisk()
-    dirs = lab.started(str(tmp_path))
+    harness.disk = RealDisk()
+    dirs = harness.started(str(tmp_path))
     log = dirs.create("t", 0, b"t" * 16, LogConfig())
-    lab.append(log)
+    harness.append(log)
     DESCRIPTORS.reserve(0)
     taken = use_up()
     with pytest.raises(TooManyOpenFiles, match="Too many open files") as caught:
         dirs.create("t", 1, b"t" * 16, LogConfig())
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR
     assert dirs.directories[0].failure is None and not dirs.has_offline
-    lab.append(log)
+    harness.append(log)
     while taken:
         os.close(taken.pop())
-    lab.append(dirs.create("t", 1, b"t" * 16, LogConfig()))
+    harness.append(dirs.create("t", 1, b"t" * 16, LogConfig()))
     log.flush()
     assert log.synced_offset == 2
     dirs.close()
 
 
-def test_how_many_segments_are_held_follows_from_the_limit_at_the_first_one(use_up: Any, lab: Any) -> None:
+def test_how_many_segments_are_held_follows_from_the_limit_at_the_first_one(use_up: Any, harness: Any) -> None:
     held = OpenSegments()
     resource.setrlimit(resource.RLIMIT_NOFILE, (160, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
-    held.add(lab.open().active_segment)
+    held.add(harness.open().active_segment)
     assert held.limit == 20
 
 
@@ -118,11 +118,11 @@ def _offsets(log: Any) -> list[int]:
     return found
 
 
-def _fetched(lab: Any, first: int, end: int) -> bytes:
+def _fetched(harness: Any, first: int, end: int) -> bytes:
     """Batches from a leader. The sequence numbers of their producer are the offsets."""
     batches = []
     for offset in range(first, end):
-        batch = lab.batch(producer_id=1, producer_epoch=0, base_sequence=offset)
+        batch = harness.batch(producer_id=1, producer_epoch=0, base_sequence=offset)
         records.place(batch, offset, 0)
         batches.append(bytes(batch))
     return b"".join(batches)
@@ -130,49 +130,49 @@ def _fetched(lab: Any, first: int, end: int) -> bytes:
 
 @pytest.mark.parametrize("is_follower", [False, True])
 @pytest.mark.parametrize("first", [0, 3])
-def test_an_append_without_a_descriptor_has_not_happened(lab: Any, is_follower: bool, first: int) -> None:
+def test_an_append_without_a_descriptor_has_not_happened(harness: Any, is_follower: bool, first: int) -> None:
     """Otherwise it leaves a gap, and a producer that retries is told that its records are in the log."""
-    lab.disk = disk = FaultyDisk()
-    log = lab.open()
+    harness.disk = disk = FaultyDisk()
+    log = harness.open()
     for number in range(first):
-        lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=number))
-    log = lab.open()
+        harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=number))
+    log = harness.open()
     disk.fail("open", errno.EMFILE)
     with pytest.raises(TooManyOpenFiles):
         if is_follower:
-            log.append_as_follower(_fetched(lab, first, first + 2))
+            log.append_as_follower(_fetched(harness, first, first + 2))
         else:
-            lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=first))
+            harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=first))
     for number in range(first, first + 2):
-        batch = lab.batch(producer_id=1, producer_epoch=0, base_sequence=number)
-        assert not lab.append(log, batch).is_duplicate
+        batch = harness.batch(producer_id=1, producer_epoch=0, base_sequence=number)
+        assert not harness.append(log, batch).is_duplicate
     assert _offsets(log) == list(range(first + 2))
 
 
-def test_a_follower_keeps_what_it_wrote_before_a_roll_that_fails(lab: Any) -> None:
-    lab.disk = disk = FaultyDisk()
-    log = lab.open({"internal.segment.bytes": 300})
-    lab.append(log)
+def test_a_follower_keeps_what_it_wrote_before_a_roll_that_fails(harness: Any) -> None:
+    harness.disk = disk = FaultyDisk()
+    log = harness.open({"internal.segment.bytes": 300})
+    harness.append(log)
     disk.fail("create", errno.EMFILE)
-    appended = log.append_as_follower(_fetched(lab, 1, 8))
+    appended = log.append_as_follower(_fetched(harness, 1, 8))
     assert 1 <= appended.last_offset < 7 and log.log_end_offset == appended.last_offset + 1
-    log.append_as_follower(_fetched(lab, log.log_end_offset, 8))
+    log.append_as_follower(_fetched(harness, log.log_end_offset, 8))
     assert _offsets(log) == list(range(8))
 
 
 @pytest.mark.parametrize("times", [1, 2])
 @pytest.mark.parametrize("operation", ["open", "create"])
-def test_a_marker_is_in_the_log_and_in_the_index_or_in_neither(lab: Any, operation: Any, times: int) -> None:
-    lab.disk = disk = FaultyDisk()
-    log = lab.open()
-    lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
+def test_a_marker_is_in_the_log_and_in_the_index_or_in_neither(harness: Any, operation: Any, times: int) -> None:
+    harness.disk = disk = FaultyDisk()
+    log = harness.open()
+    harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
     key, value = records.control_key(records.CONTROL_ABORT), struct.pack(">hi", 0, 0)
-    row = records.Record(0, lab.clock.time_ms(), key, value)
+    row = records.Record(0, harness.clock.time_ms(), key, value)
     marker = records.build_batch([row], producer_id=1, producer_epoch=0, transactional=True, control=True)
     fault = disk.fail(operation, errno.EMFILE, times=times)
     while log.producers.has_open_transaction(1, 0):
         try:
-            lab.append(log, memoryview(bytearray(marker)), origin=validation.COORDINATOR)
+            harness.append(log, memoryview(bytearray(marker)), origin=validation.COORDINATOR)
         except TooManyOpenFiles:
             assert log.last_stable_offset == 0 and _offsets(log) == [0]
     assert fault.met and _offsets(log) == [0, 1]
@@ -180,17 +180,17 @@ def test_a_marker_is_in_the_log_and_in_the_index_or_in_neither(lab: Any, operati
 
 
 @pytest.mark.parametrize(("operation", "path"), [("open", "*"), ("create", "*checkpoint*")])
-def test_a_truncation_without_a_descriptor_is_done_whole_or_not_at_all(lab: Any, operation: Any, path: str) -> None:
-    lab.disk = disk = FaultyDisk()
-    log = lab.started().create("t", 0, b"t" * 16, LogConfig())
+def test_a_truncation_without_a_descriptor_is_done_whole_or_not_at_all(harness: Any, operation: Any, path: str) -> None:
+    harness.disk = disk = FaultyDisk()
+    log = harness.started().create("t", 0, b"t" * 16, LogConfig())
     for _ in range(5):
-        lab.append(log)
+        harness.append(log)
     log.flush()
     disk.fail(operation, errno.EMFILE, path=path)
     with pytest.raises(TooManyOpenFiles):
         log.truncate_to(2)
     end = log.log_end_offset
-    assert end in (2, 5) and lab.append(log).base_offset == end and not log.truncation.cuts
+    assert end in (2, 5) and harness.append(log).base_offset == end and not log.truncation.cuts
     assert _offsets(log) == list(range(end + 1))
 
 
@@ -203,12 +203,12 @@ def test_any_import_works_without_a_free_descriptor(tmp_path: Path, use_up: Any,
     assert DESCRIPTORS not in sys.meta_path
 
 
-def test_a_last_attempt_to_flush_is_reported_once(lab: Any, caplog: pytest.LogCaptureFixture) -> None:
-    lab.disk = FaultyDisk()
-    log = lab.open()
-    lab.append(log)
+def test_a_last_attempt_to_flush_is_reported_once(harness: Any, caplog: pytest.LogCaptureFixture) -> None:
+    harness.disk = FaultyDisk()
+    log = harness.open()
+    harness.append(log)
     log.jobs.abandon()
-    lab.disk.fail("open", errno.EMFILE)
+    harness.disk.fail("open", errno.EMFILE)
     assert isinstance(log.flush().error, TooManyOpenFiles)
     assert caplog.text.count("cannot open a file in log directory") == 1
 

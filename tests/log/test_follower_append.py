@@ -17,12 +17,12 @@ from klamm.log.segment.segment import LogSegment
 GAP = 1 << 31
 
 
-def fetched(lab: Any, *places: tuple[int, int], **fields: Any) -> bytes:
+def fetched(harness: Any, *places: tuple[int, int], **fields: Any) -> bytes:
     """Batches of one record at (offset, leader epoch), as in a leader's log."""
     data = b""
     for number, (offset, epoch) in enumerate(places):
         producer = {"producer_id": 1, "producer_epoch": 0, "base_sequence": number} if fields.get("idempotent") else {}
-        batch = lab.batch(size=fields.get("size", 20), **producer)
+        batch = harness.batch(size=fields.get("size", 20), **producer)
         records.place(batch, offset, epoch)
         data += bytes(batch)
     return data
@@ -45,33 +45,33 @@ def found(log: Any) -> list[int]:
         ([3, GAP - 1, GAP, 5 * GAP, 5 * GAP + 1], [0, GAP, 5 * GAP]),
     ],
 )
-def test_gaps_that_no_index_can_span(lab: Any, offsets: list[int], bases: list[int], is_one_fetch: bool) -> None:
+def test_gaps_that_no_index_can_span(harness: Any, offsets: list[int], bases: list[int], is_one_fetch: bool) -> None:
     """Compaction leaves such gaps in partitions with many writes, as of `__consumer_offsets`."""
-    log = lab.open({"index.interval.bytes": 0})
+    log = harness.open({"index.interval.bytes": 0})
     places = [(offset, 0) for offset in offsets]
     for fetch in [places] if is_one_fetch else [[place] for place in places]:
-        log.append_as_follower(fetched(lab, *fetch, idempotent=is_one_fetch))
+        log.append_as_follower(fetched(harness, *fetch, idempotent=is_one_fetch))
     log.advance_high_watermark()
     assert [segment.base_offset for segment in log.segments] == bases
-    assert lab.append(log).base_offset == offsets[-1] + 1
+    assert harness.append(log).base_offset == offsets[-1] + 1
     assert found(log) == [*offsets, offsets[-1] + 1]
-    crashed = lab.open(recovery_point=0)
+    crashed = harness.open(recovery_point=0)
     crashed.advance_high_watermark()
     assert found(crashed) == found(log)
     crashed.close()
-    again = lab.open(is_clean=True)
+    again = harness.open(is_clean=True)
     again.advance_high_watermark()
     assert found(again) == found(log)
 
 
 @pytest.mark.parametrize(("epoch", "taken"), [(None, 4), (7, 4), (6, 3), (5, 3), (4, 2), (3, 0)])
-def test_nothing_of_a_later_epoch_than_it_fetched_in(lab: Any, epoch: int | None, taken: int) -> None:
-    log = lab.open()
-    data = fetched(lab, (0, 4), (1, 4), (2, 5), (3, 7))
+def test_nothing_of_a_later_epoch_than_it_fetched_in(harness: Any, epoch: int | None, taken: int) -> None:
+    log = harness.open()
+    data = fetched(harness, (0, 4), (1, 4), (2, 5), (3, 7))
     appended = log.append_as_follower(data, epoch)
     assert (appended is None) == (taken == 0) and log.log_end_offset == taken
     if epoch == 4:
-        assert log.append_as_follower(fetched(lab, (2, 4), (3, 4)), 5).last_offset == 3
+        assert log.append_as_follower(fetched(harness, (2, 4), (3, 4)), 5).last_offset == 3
         assert log.epochs.entries() == [(4, 0)]
 
 
@@ -91,13 +91,13 @@ def state(log: Any) -> Any:
 )
 @pytest.mark.parametrize("passes", [0, 1])
 def test_a_failed_append_leaves_nothing(
-    lab: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str, passes: int
+    harness: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str, passes: int
 ) -> None:
     if name == "_write" and passes:
         pytest.skip("there is one write")
-    log = lab.open()
-    log.append_as_follower(fetched(lab, (0, 1), (1, 1), idempotent=True))
-    lab.clock.advance(5)
+    log = harness.open()
+    log.append_as_follower(fetched(harness, (0, 1), (1, 1), idempotent=True))
+    harness.clock.advance(5)
     before, usual, calls = state(log), getattr(target, name), []
 
     def fail(*args: Any) -> Any:
@@ -106,25 +106,25 @@ def test_a_failed_append_leaves_nothing(
             raise OverflowError("signed integer is greater than maximum")
         return usual(*args)
 
-    data = fetched(lab, (2, 2), (3, 3), (4, 4), idempotent=True)
+    data = fetched(harness, (2, 2), (3, 3), (4, 4), idempotent=True)
     with monkeypatch.context() as patched, pytest.raises(OverflowError):
         patched.setattr(target, name, fail)
         log.append_as_follower(data)
     assert state(log) == before and log.log_dir.failure is None
     log.append_as_follower(data)
     log.advance_high_watermark()
-    assert found(log) == [0, 1, 2, 3, 4] == found_after_a_crash(lab)
+    assert found(log) == [0, 1, 2, 3, 4] == found_after_a_crash(harness)
 
 
-def found_after_a_crash(lab: Any) -> list[int]:
-    log = lab.open(recovery_point=0)
+def found_after_a_crash(harness: Any) -> list[int]:
+    log = harness.open(recovery_point=0)
     log.advance_high_watermark()
     return found(log)
 
 
-def test_what_fails_behind_a_roll_fails_alone(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_fails_behind_a_roll_fails_alone(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the follower would request the same batches forever."""
-    log = lab.open({"internal.segment.bytes": 200})
+    log = harness.open({"internal.segment.bytes": 200})
     usual = LogSegment.append
 
     def fail(self: LogSegment, size: int, last_offset: int, max_timestamp: int) -> None:
@@ -133,23 +133,23 @@ def test_what_fails_behind_a_roll_fails_alone(lab: Any, monkeypatch: pytest.Monk
         usual(self, size, last_offset, max_timestamp)
 
     monkeypatch.setattr(LogSegment, "append", fail)
-    appended = log.append_as_follower(fetched(lab, (0, 0), (1, 0), (2, 0), (3, 0)))
+    appended = log.append_as_follower(fetched(harness, (0, 0), (1, 0), (2, 0), (3, 0)))
     assert (appended.last_offset, log.log_end_offset) == (1, 2)
     with pytest.raises(ValueError):
-        log.append_as_follower(fetched(lab, (2, 0), (3, 0)))
+        log.append_as_follower(fetched(harness, (2, 0), (3, 0)))
     assert log.log_end_offset == 2
 
 
 @pytest.mark.parametrize("value", [b"", b"\0\0\0", None])
-def test_a_marker_that_cannot_be_read_is_refused_whole(lab: Any, value: bytes | None) -> None:
-    log = lab.open()
-    good = fetched(lab, (0, 0), idempotent=True)
+def test_a_marker_that_cannot_be_read_is_refused_whole(harness: Any, value: bytes | None) -> None:
+    log = harness.open()
+    good = fetched(harness, (0, 0), idempotent=True)
     row = Record(1, 0, control_key(CONTROL_COMMIT), value)
     marker = build_batch([row], base_offset=1, producer_id=1, producer_epoch=0, transactional=True, control=True)
     before = state(log)
     with pytest.raises(KafkaError) as caught:
         log.append_as_follower(good + marker)
     assert caught.value.code == errors.INVALID_RECORD and state(log) == before
-    log.append_as_follower(good + fetched(lab, (1, 0)))
+    log.append_as_follower(good + fetched(harness, (1, 0)))
     log.advance_high_watermark()
     assert found(log) == [0, 1]

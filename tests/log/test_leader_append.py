@@ -34,39 +34,39 @@ def state(log: Any) -> Any:
     ("target", "name"),
     [(LogSegment, "append"), (ProducerState, "append"), (LeaderEpochs, "assign"), (PartitionLog, "_write")],
 )
-def test_a_failed_append_leaves_nothing(lab: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str) -> None:
-    log = lab.open()
-    lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=0), epoch=1)
-    lab.clock.advance(5)
+def test_a_failed_append_leaves_nothing(harness: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str) -> None:
+    log = harness.open()
+    harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=0), epoch=1)
+    harness.clock.advance(5)
     before = state(log)
 
     def fail(*_: Any) -> Any:
         raise OverflowError("signed integer is greater than maximum")
 
-    batch = lab.batch(producer_id=1, producer_epoch=0, base_sequence=1)
+    batch = harness.batch(producer_id=1, producer_epoch=0, base_sequence=1)
     with monkeypatch.context() as patched, pytest.raises(OverflowError):
         patched.setattr(target, name, fail)
-        lab.append(log, memoryview(bytearray(batch)), epoch=2)
+        harness.append(log, memoryview(bytearray(batch)), epoch=2)
     assert state(log) == before and log.log_dir.failure is None
-    lab.append(log, batch, epoch=2)
+    harness.append(log, batch, epoch=2)
     assert [found.base_offset for found in records.batches(log.read(0, 1 << 20).data)] == [0, 1]
 
 
-def test_a_batch_that_a_waiting_producer_sends_meanwhile_is_kept(lab: Any) -> None:
+def test_a_batch_that_a_waiting_producer_sends_meanwhile_is_kept(harness: Any) -> None:
     """Undoing an append waits for earlier writes, and their end may start the next append."""
-    lab.disk = disk = FaultyDisk()
-    lab.writer = writer = DeferredIo()
-    log = lab.open()
-    lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
-    large = lab.append(log, lab.batch(size=300_000))
-    large.written.then(lambda _: lab.append(log))
+    harness.disk = disk = FaultyDisk()
+    harness.writer = writer = DeferredIo()
+    log = harness.open()
+    harness.append(log, harness.batch(producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
+    large = harness.append(log, harness.batch(size=300_000))
+    large.written.then(lambda _: harness.append(log))
     key, value = records.control_key(records.CONTROL_ABORT), struct.pack(">hi", 0, 0)
     marker = records.build_batch(
         [Record(0, 0, key, value)], producer_id=1, producer_epoch=0, transactional=True, control=True
     )
     disk.fail("create", errno.EMFILE, path="*.txnindex")
     with pytest.raises(TooManyOpenFiles):
-        lab.append(log, memoryview(bytearray(marker)), origin=validation.COORDINATOR)
+        harness.append(log, memoryview(bytearray(marker)), origin=validation.COORDINATOR)
     writer.run_all()
     log.advance_high_watermark()
     assert log.log_end_offset == 3
@@ -74,21 +74,21 @@ def test_a_batch_that_a_waiting_producer_sends_meanwhile_is_kept(lab: Any) -> No
     assert log.producers.has_open_transaction(1, 0)
 
 
-def _with_wrong_crc(lab: Any) -> memoryview:
-    batch = lab.batch()
+def _with_wrong_crc(harness: Any) -> memoryview:
+    batch = harness.batch()
     batch[-2] ^= 1
     return batch
 
 
-def _with_a_gap(lab: Any) -> memoryview:
-    batch = lab.batch(2)
+def _with_a_gap(harness: Any) -> memoryview:
+    batch = harness.batch(2)
     struct.pack_into(">i", batch, records.ATTRIBUTES_AT + 2, 5)  # the last offset delta
     records._update_crc(batch)
     return batch
 
 
-def _without_a_sequence(lab: Any) -> memoryview:
-    batch = lab.batch(producer_id=0, producer_epoch=0, base_sequence=0)
+def _without_a_sequence(harness: Any) -> memoryview:
+    batch = harness.batch(producer_id=0, producer_epoch=0, base_sequence=0)
     struct.pack_into(">i", batch, records.HEADER_SIZE - 8, -1)
     records._update_crc(batch)
     return batch
@@ -102,24 +102,26 @@ def _without_a_sequence(lab: Any) -> memoryview:
         (_without_a_sequence, errors.INVALID_RECORD),
     ],
 )
-def test_the_short_check_accepts_no_invalid_batch(lab: Any, invalid: Any, code: int) -> None:
-    log = lab.open()
+def test_the_short_check_accepts_no_invalid_batch(harness: Any, invalid: Any, code: int) -> None:
+    log = harness.open()
     with pytest.raises(KafkaError) as refused:
-        lab.append(log, invalid(lab))
+        harness.append(log, invalid(harness))
     assert (refused.value.code, log.next_offset) == (code, 0)
 
 
-def test_producer_zero_is_a_producer_on_leader_and_follower(lab: Any) -> None:
-    leader, follower = lab.open(), lab.open(log_dir=lab.log_dir("/other"))
-    sent = partial(lab.batch, producer_id=0, producer_epoch=0, base_sequence=0)
-    lab.append(leader, sent())
+def test_producer_zero_is_a_producer_on_leader_and_follower(harness: Any) -> None:
+    leader, follower = harness.open(), harness.open(log_dir=harness.log_dir("/other"))
+    sent = partial(harness.batch, producer_id=0, producer_epoch=0, base_sequence=0)
+    harness.append(leader, sent())
     follower.append_as_follower(bytes(leader.read(0, 1000).data))
-    assert [lab.append(log, sent()).is_duplicate for log in (leader, follower)] == [True, True]
+    assert [harness.append(log, sent()).is_duplicate for log in (leader, follower)] == [True, True]
 
 
-def test_a_coordinator_cannot_append_for_a_fenced_producer(lab: Any) -> None:
-    log = lab.open()
-    lab.append(log, lab.batch(producer_id=1, producer_epoch=3, base_sequence=0))
+def test_a_coordinator_cannot_append_for_a_fenced_producer(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log, harness.batch(producer_id=1, producer_epoch=3, base_sequence=0))
     with pytest.raises(KafkaError) as refused:
-        lab.append(log, lab.batch(producer_id=1, producer_epoch=2, base_sequence=1), origin=validation.COORDINATOR)
+        harness.append(
+            log, harness.batch(producer_id=1, producer_epoch=2, base_sequence=1), origin=validation.COORDINATOR
+        )
     assert (refused.value.code, log.next_offset) == (errors.INVALID_PRODUCER_EPOCH, 1)

@@ -45,14 +45,14 @@ def files_below(disk: Disk, directory: str = "/data") -> Iterator[str]:
             yield path
 
 
-def test_first_start_formats(lab: Any) -> None:
-    dirs = lab.dirs("/a", "/b")
+def test_first_start_formats(harness: Any) -> None:
+    dirs = harness.dirs("/a", "/b")
     assert dirs.open() is None
     dirs.format("cluster", 7)
     dirs.load()
     assert len(set(dirs.directory_ids.values())) == 2 and dirs.previous_broker_epoch == -1
     dirs.close(5)
-    again = lab.dirs("/a", "/b")
+    again = harness.dirs("/a", "/b")
     properties = again.open()
     assert properties is not None and (properties.cluster_id, properties.node_id) == ("cluster", 7)
     assert again.directory_ids == dirs.directory_ids
@@ -60,75 +60,75 @@ def test_first_start_formats(lab: Any) -> None:
     assert again.previous_broker_epoch == 5
 
 
-def test_a_second_node_is_refused(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_second_node_is_refused(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     with pytest.raises(LogDirError, match="/b is in use"):
-        lab.dirs("/c", "/b").open()
-    lab.dirs("/c").open()  # the locks of the refused one are released
+        harness.dirs("/c", "/b").open()
+    harness.dirs("/c").open()  # the locks of the refused one are released
     crash(dirs)
 
 
-def test_directories_of_different_nodes_are_refused(lab: Any) -> None:
-    crash(lab.started("/a"))
-    other = lab.dirs("/b")
+def test_directories_of_different_nodes_are_refused(harness: Any) -> None:
+    crash(harness.started("/a"))
+    other = harness.dirs("/b")
     other.open()
     other.format("cluster", 2)
     crash(other)
     with pytest.raises(LogDirError, match="belongs to node 2"):
-        lab.dirs("/a", "/b").open()
+        harness.dirs("/a", "/b").open()
 
 
-def test_stop_and_start(lab: Any) -> None:
-    dirs = lab.started()
+def test_stop_and_start(harness: Any) -> None:
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
-    lab.append(log, lab.batch(5))
+    harness.append(log, harness.batch(5))
     log.delete_records(2)
     dirs.close(42)
-    files = lab.disk.list_directory("/data")
+    files = harness.disk.list_directory("/data")
     assert files == [
         ".kafka_cleanshutdown", ".lock", "log-start-offset-checkpoint", "meta.properties",
         "recovery-point-offset-checkpoint", "replication-offset-checkpoint", "t-0",
     ]  # fmt: skip
-    assert json.loads(lab.disk.read("/data/.kafka_cleanshutdown")) == {"version": 0, "brokerEpoch": 42}
-    assert lab.disk.read("/data/replication-offset-checkpoint") == b"0\n1\nt 0 5\n"
-    assert lab.disk.read("/data/log-start-offset-checkpoint") == b"0\n1\nt 0 2\n"
-    assert lab.disk.list_directory("/data/t-0") == [
+    assert json.loads(harness.disk.read("/data/.kafka_cleanshutdown")) == {"version": 0, "brokerEpoch": 42}
+    assert harness.disk.read("/data/replication-offset-checkpoint") == b"0\n1\nt 0 5\n"
+    assert harness.disk.read("/data/log-start-offset-checkpoint") == b"0\n1\nt 0 2\n"
+    assert harness.disk.list_directory("/data/t-0") == [
         "00000000000000000000.index", "00000000000000000000.log", "00000000000000000000.timeindex",
         "00000000000000000005.snapshot", "leader-epoch-checkpoint", "partition.metadata",
     ]  # fmt: skip
-    assert lab.disk.size("/data/t-0/00000000000000000000.timeindex") == 12
+    assert harness.disk.size("/data/t-0/00000000000000000000.timeindex") == 12
 
-    dirs = lab.started()
-    assert not lab.disk.exists("/data/.kafka_cleanshutdown")
+    dirs = harness.started()
+    assert not harness.disk.exists("/data/.kafka_cleanshutdown")
     assert dirs.previous_broker_epoch == 42
     log = dirs.get("t", 0)
     assert log is not None and log.topic_id == ID
     assert (log.log_start_offset, log.high_watermark, log.log_end_offset) == (2, 5, 5)
     crash(dirs)
-    dirs = lab.started()
+    dirs = harness.started()
     assert dirs.previous_broker_epoch == -1
     assert dirs.logs["t", 0].log_end_offset == 5
 
 
-def test_checkpoints_apply_after_a_crash(lab: Any) -> None:
-    dirs = lab.started()
+def test_checkpoints_apply_after_a_crash(harness: Any) -> None:
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
-    lab.append(log, lab.batch(5))
+    harness.append(log, harness.batch(5))
     dirs.checkpoint_high_watermarks()
     log.flush()
     dirs.checkpoint_recovery_points()
-    lab.append(log, lab.batch(5))
+    harness.append(log, harness.batch(5))
     crash(dirs)
-    log = lab.started().logs["t", 0]
+    log = harness.started().logs["t", 0]
     assert (log.log_end_offset, log.high_watermark, log.recovery_point) == (10, 5, 5)
 
 
-def test_configs_and_progress(lab: Any) -> None:
-    dirs = lab.started()
+def test_configs_and_progress(harness: Any) -> None:
+    dirs = harness.started()
     for topic, partition in (("a-b", 0), ("a-b", 11), ("c", 2)):
         dirs.create(topic, partition, ID, LogConfig())
     dirs.close()
-    dirs = lab.dirs()
+    dirs = harness.dirs()
     dirs.open()
     seen: list[tuple[int, int]] = []
     dirs.load(lambda topic: LogConfig({"retention.ms": len(topic)}), lambda done, total: seen.append((done, total)))
@@ -140,42 +140,44 @@ def test_configs_and_progress(lab: Any) -> None:
     assert seen == [(1, 3), (2, 3), (3, 3)]
 
 
-def test_files_of_a_deleted_partition_are_removed_later(lab: Any) -> None:
-    dirs = lab.started()
-    lab.append(dirs.create("t", 0, ID, LogConfig()))
+def test_files_of_a_deleted_partition_are_removed_later(harness: Any) -> None:
+    dirs = harness.started()
+    harness.append(dirs.create("t", 0, ID, LogConfig()))
     dirs.delete("t", 0)
     dirs.delete("t", 0)
     assert dirs.get("t", 0) is None
-    (name,) = (name for name in lab.disk.list_directory("/data") if name.startswith("t-0"))
+    (name,) = (name for name in harness.disk.list_directory("/data") if name.startswith("t-0"))
     stem, _, rest = name.partition(".")
     assert stem == "t-0" and rest.endswith("-delete") and len(rest) == 32 + len("-delete")
     log = dirs.create("t", 0, OTHER, LogConfig())
     assert log.log_end_offset == 0 and log.topic_id == OTHER
-    lab.clock.advance(60_000)
-    assert [n for n in lab.disk.list_directory("/data") if n.startswith("t-0")] == ["t-0"]
+    harness.clock.advance(60_000)
+    assert [n for n in harness.disk.list_directory("/data") if n.startswith("t-0")] == ["t-0"]
 
 
-def test_interrupted_deletions_are_completed(lab: Any) -> None:
-    dirs = lab.started()
+def test_interrupted_deletions_are_completed(harness: Any) -> None:
+    dirs = harness.started()
     dirs.create("t", 0, ID, LogConfig())
     dirs.delete("t", 0)
     dirs.close()
-    dirs = lab.started()
+    dirs = harness.started()
     assert not dirs.logs
-    lab.clock.advance(60_000)
-    assert not [n for n in lab.disk.list_directory("/data") if n.startswith("t-0")]
+    harness.clock.advance(60_000)
+    assert not [n for n in harness.disk.list_directory("/data") if n.startswith("t-0")]
 
 
-def test_closing_unchanged_logs_writes_only_checkpoints(lab: Any) -> None:
-    dirs = lab.started()
-    lab.append(dirs.create("t", 0, ID, LogConfig()), lab.batch(producer_id=1, producer_epoch=0, base_sequence=0))
+def test_closing_unchanged_logs_writes_only_checkpoints(harness: Any) -> None:
+    dirs = harness.started()
+    harness.append(
+        dirs.create("t", 0, ID, LogConfig()), harness.batch(producer_id=1, producer_epoch=0, base_sequence=0)
+    )
     dirs.create("empty", 0, ID, LogConfig())
     dirs.close(1)
-    lab.clock.advance(1000)
-    restarted_ms = lab.clock.time_ms()
-    dirs = lab.started()
+    harness.clock.advance(1000)
+    restarted_ms = harness.clock.time_ms()
+    dirs = harness.started()
     dirs.close(2)
-    changed = [path for path in files_below(lab.disk) if lab.disk.modified_ms(path) >= restarted_ms]
+    changed = [path for path in files_below(harness.disk) if harness.disk.modified_ms(path) >= restarted_ms]
     assert {path.rpartition("/")[2] for path in changed} == {
         ".kafka_cleanshutdown", "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
         "log-start-offset-checkpoint",
@@ -183,107 +185,107 @@ def test_closing_unchanged_logs_writes_only_checkpoints(lab: Any) -> None:
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_an_empty_log_has_index_files_after_a_clean_shutdown(lab: Any, is_killed: bool) -> None:
-    dirs = lab.started()
+def test_an_empty_log_has_index_files_after_a_clean_shutdown(harness: Any, is_killed: bool) -> None:
+    dirs = harness.started()
     dirs.create("empty", 0, ID, LogConfig())
     if is_killed:
         crash(dirs)
-        dirs = lab.started()
+        dirs = harness.started()
     dirs.close(1)
-    assert lab.disk.list_directory("/data/empty-0") == [
+    assert harness.disk.list_directory("/data/empty-0") == [
         "00000000000000000000.index", "00000000000000000000.log", "00000000000000000000.timeindex",
         "partition.metadata",
     ]  # fmt: skip
 
 
-def test_long_names(lab: Any) -> None:
-    dirs = lab.started()
+def test_long_names(harness: Any) -> None:
+    dirs = harness.started()
     dirs.create("x" * 249, 0, ID, LogConfig())
     dirs.delete("x" * 249, 0)
-    assert max(len(name) for name in lab.disk.list_directory("/data")) <= 255
+    assert max(len(name) for name in harness.disk.list_directory("/data")) <= 255
 
 
-def test_a_new_partition_waits_for_the_syncs_of_the_old_one(lab: Any) -> None:
-    lab.flusher = flusher = DeferredIo()
-    dirs = lab.started()
+def test_a_new_partition_waits_for_the_syncs_of_the_old_one(harness: Any) -> None:
+    harness.flusher = flusher = DeferredIo()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig({"index.interval.bytes": 0}))
     for _ in range(3):
-        lab.append(log, epoch=7)
+        harness.append(log, epoch=7)
     log.flush()
     dirs.delete("t", 0)
     assert len(flusher)
     fresh = dirs.create("t", 0, OTHER, LogConfig())
-    assert lab.disk.list_directory("/data/t-0") == ["00000000000000000000.log"]
+    assert harness.disk.list_directory("/data/t-0") == ["00000000000000000000.log"]
     flusher.run_all()
-    assert lab.disk.list_directory("/data/t-0") == ["00000000000000000000.log", "partition.metadata"]
+    assert harness.disk.list_directory("/data/t-0") == ["00000000000000000000.log", "partition.metadata"]
     assert not dirs.directories[0].failure and not fresh.is_offline
 
 
-def test_retention_of_many_segments_comes_in_steps(lab: Any) -> None:
+def test_retention_of_many_segments_comes_in_steps(harness: Any) -> None:
     """Renaming the files of a thousand segments takes 100 ms and more."""
-    dirs = lab.started()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig({"internal.segment.bytes": 100, "retention.ms": 1000}))
     for _ in range(100):
-        lab.append(log)
-    lab.clock.now_ms += 2000
-    assert 0 < log.delete_old_segments(lab.clock.time_ms()) <= partition_log.SEGMENTS_AT_ONCE
-    dirs.check_retention(lab.clock.time_ms())
-    lab.clock.advance(0)
+        harness.append(log)
+    harness.clock.now_ms += 2000
+    assert 0 < log.delete_old_segments(harness.clock.time_ms()) <= partition_log.SEGMENTS_AT_ONCE
+    dirs.check_retention(harness.clock.time_ms())
+    harness.clock.advance(0)
     assert (len(log.segments), log.log_start_offset) == (1, 100)
 
 
-def expired_log(lab: Any) -> tuple[LogDirs, Any, DeferredIo]:
+def expired_log(harness: Any) -> tuple[LogDirs, Any, DeferredIo]:
     """Return a log with three synced records that have expired, and the flusher, which has no job yet."""
-    lab.flusher = flusher = DeferredIo()
-    dirs = lab.started()
+    harness.flusher = flusher = DeferredIo()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig({"retention.ms": 1000}))
-    lab.append(log, lab.batch(3))
+    harness.append(log, harness.batch(3))
     log.flush()
     flusher.run_all()
-    lab.clock.now_ms += 2000
+    harness.clock.now_ms += 2000
     return dirs, log, flusher
 
 
 @pytest.mark.parametrize("has_rolled", [False, True])
-def test_a_power_cut_after_retention_keeps_the_end_offset(lab: Any, has_rolled: bool) -> None:
+def test_a_power_cut_after_retention_keeps_the_end_offset(harness: Any, has_rolled: bool) -> None:
     """A file system may keep the removal of the old segment and lose the name of the new one."""
     ends = set()
     for seed in range(40):
-        lab.disk = FaultyDisk(seed, is_ordered=False)
-        dirs, log, _ = expired_log(lab)
+        harness.disk = FaultyDisk(seed, is_ordered=False)
+        dirs, log, _ = expired_log(harness)
         if has_rolled:
             log.roll()
-        dirs.check_retention(lab.clock.time_ms())
+        dirs.check_retention(harness.clock.time_ms())
         assert log.log_start_offset == 3
-        lab.disk.power_cut()
-        ends.add(lab.open().log_end_offset)
+        harness.disk.power_cut()
+        ends.add(harness.open().log_end_offset)
     assert ends == {3}
 
 
-def test_retention_deletes_files_when_the_next_segment_is_synced(lab: Any) -> None:
-    dirs, log, flusher = expired_log(lab)
+def test_retention_deletes_files_when_the_next_segment_is_synced(harness: Any) -> None:
+    dirs, log, flusher = expired_log(harness)
     path = log.active_segment.path
-    dirs.check_retention(lab.clock.time_ms())
+    dirs.check_retention(harness.clock.time_ms())
     done = dirs.rounds_done()
-    lab.clock.advance(0)
-    assert log.log_start_offset == 3 and lab.disk.exists(path) and not done.is_resolved
+    harness.clock.advance(0)
+    assert log.log_start_offset == 3 and harness.disk.exists(path) and not done.is_resolved
     flusher.run_all()
-    lab.clock.advance(0)
-    assert log.size_bytes == 0 and not lab.disk.exists(path) and done.is_resolved
+    harness.clock.advance(0)
+    assert log.size_bytes == 0 and not harness.disk.exists(path) and done.is_resolved
 
 
-def test_retention_that_waits_for_a_sync_spares_a_new_partition_of_that_name(lab: Any) -> None:
-    dirs, _, flusher = expired_log(lab)
-    dirs.check_retention(lab.clock.time_ms())
+def test_retention_that_waits_for_a_sync_spares_a_new_partition_of_that_name(harness: Any) -> None:
+    dirs, _, flusher = expired_log(harness)
+    dirs.check_retention(harness.clock.time_ms())
     dirs.delete("t", 0)
     fresh = dirs.create("t", 0, OTHER, LogConfig())
     flusher.run_all()
-    lab.clock.advance(0)
-    assert lab.disk.exists(fresh.active_segment.path) and not fresh.is_offline
+    harness.clock.advance(0)
+    assert harness.disk.exists(fresh.active_segment.path) and not fresh.is_offline
 
 
-def test_create(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_create(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     logs = [dirs.create("t", n, ID, LogConfig()) for n in range(4)]
     assert sorted(log.log_dir.path for log in logs) == ["/a", "/a", "/b", "/b"]
     assert dirs.create("t", 0, ID, LogConfig()) is logs[0]
@@ -293,8 +295,8 @@ def test_create(lab: Any) -> None:
     assert dirs.create("t", 9, ID, LogConfig(), dirs.directory_ids["/b"]).log_dir.path == "/b"
 
 
-def test_one_directory_fails_and_the_other_serves(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_one_directory_fails_and_the_other_serves(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     one, other = (dirs.create("t", n, ID, LogConfig()) for n in range(2))
     failed: list[Any] = []
     one.log_dir.on_failure = failed.append
@@ -302,9 +304,9 @@ def test_one_directory_fails_and_the_other_serves(lab: Any) -> None:
     one.log_dir.fail(OSError(5, "again"))
     assert failed == [one.log_dir]
     with pytest.raises(KafkaError) as caught:
-        lab.append(one)
+        harness.append(one)
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR
-    assert lab.append(other).base_offset == 0
+    assert harness.append(other).base_offset == 0
     assert dirs.create("u", 0, ID, LogConfig()).log_dir is other.log_dir
     described = {d.path: d for d in dirs.describe()}
     assert described[one.log_dir.path].error == errors.KAFKA_STORAGE_ERROR
@@ -313,54 +315,54 @@ def test_one_directory_fails_and_the_other_serves(lab: Any) -> None:
     dirs.checkpoint_high_watermarks()
     dirs.check_retention(0)
     dirs.close(3)
-    assert not lab.disk.exists(f"{one.log_dir.path}/.kafka_cleanshutdown")
-    assert lab.disk.exists(f"{other.log_dir.path}/.kafka_cleanshutdown")
+    assert not harness.disk.exists(f"{one.log_dir.path}/.kafka_cleanshutdown")
+    assert harness.disk.exists(f"{other.log_dir.path}/.kafka_cleanshutdown")
 
 
-def test_the_same_partition_twice_is_refused(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_the_same_partition_twice_is_refused(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     dirs.create("t", 0, ID, LogConfig(), dirs.directory_ids["/a"])
-    lab.disk.make_directory("/b/t-0")
-    lab.disk.write_atomic("/b/t-0/partition.metadata", lab.disk.read("/a/t-0/partition.metadata"))
+    harness.disk.make_directory("/b/t-0")
+    harness.disk.write_atomic("/b/t-0/partition.metadata", harness.disk.read("/a/t-0/partition.metadata"))
     crash(dirs)
-    again = lab.dirs("/a", "/b")
+    again = harness.dirs("/a", "/b")
     again.open()
     with pytest.raises(LogDirError, match=r"t-0 is in /a and in /b"):
         again.load()
 
 
-def test_other_files_are_ignored(lab: Any) -> None:
-    dirs = lab.started()
+def test_other_files_are_ignored(harness: Any) -> None:
+    dirs = harness.started()
     future, stray = (f"t-0.00112233445566778899aabbccddeeff{n}-{kind}" for n, kind in (("00", "future"), ("", "stray")))
     for name in (future, stray, "__cluster_metadata-0", "remote-log-index-cache"):
-        lab.disk.make_directory(f"/data/{name}")
-    lab.disk.write_atomic("/data/file-0", b"")
+        harness.disk.make_directory(f"/data/{name}")
+    harness.disk.write_atomic("/data/file-0", b"")
     crash(dirs)
-    dirs = lab.started()
+    dirs = harness.started()
     assert not dirs.logs
-    lab.clock.advance(10**6)
-    assert lab.disk.exists(f"/data/{stray}")
+    harness.clock.advance(10**6)
+    assert harness.disk.exists(f"/data/{stray}")
 
 
-def test_the_metadata_log(lab: Any) -> None:
-    dirs = lab.started()
+def test_the_metadata_log(harness: Any) -> None:
+    dirs = harness.started()
     log = dirs.open_metadata_log(LogConfig())
-    lab.append(log, lab.batch(3))
+    harness.append(log, harness.batch(3))
     log.flush()
     dirs.checkpoint_recovery_points()
-    assert lab.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n1\n__cluster_metadata 0 3\n"
+    assert harness.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n1\n__cluster_metadata 0 3\n"
     dirs.close(1)
-    dirs = lab.started()
+    dirs = harness.started()
     assert not dirs.logs and dirs.open_metadata_log(LogConfig()).log_end_offset == 3
 
 
 @pytest.mark.parametrize("restarts_between", [False, True])
-def test_a_new_partition_ignores_checkpoints_of_an_old_one(lab: Any, restarts_between: bool) -> None:
+def test_a_new_partition_ignores_checkpoints_of_an_old_one(harness: Any, restarts_between: bool) -> None:
     """A topic is deleted and created again, and the node is killed before the next checkpoints."""
-    dirs = lab.started()
+    dirs = harness.started()
     old = dirs.create("t", 0, ID, LogConfig())
     for _ in range(20):
-        lab.append(old)
+        harness.append(old)
     old.flush()
     old.delete_records(15)
     dirs.checkpoint_recovery_points()
@@ -369,14 +371,14 @@ def test_a_new_partition_ignores_checkpoints_of_an_old_one(lab: Any, restarts_be
     dirs.delete("t", 0)
     if restarts_between:
         crash(dirs)
-        dirs = lab.dirs()
+        dirs = harness.dirs()
         dirs.open()
         dirs.load()
     new = dirs.create("t", 0, OTHER, LogConfig())
     for _ in range(4):
-        lab.append(new)
+        harness.append(new)
     crash(dirs)
-    again = lab.dirs()
+    again = harness.dirs()
     again.open()
     again.load()
     log = again.get("t", 0)
@@ -384,23 +386,23 @@ def test_a_new_partition_ignores_checkpoints_of_an_old_one(lab: Any, restarts_be
     assert (log.log_start_offset, log.log_end_offset, log.recovery_point, log.high_watermark) == (0, 4, 0, 0)
 
 
-def test_checkpoints_forget_deleted_partitions_in_time(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checkpoints_forget_deleted_partitions_in_time(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deleted_partitions, "_STALE_MAX", 3)
-    dirs = lab.started()
+    dirs = harness.started()
     for n in range(4):
         dirs.create("t", n, ID, LogConfig())
     dirs.checkpoint_recovery_points()
     for n in range(4):
-        assert b"t 3" in lab.disk.read("/data/recovery-point-offset-checkpoint")
+        assert b"t 3" in harness.disk.read("/data/recovery-point-offset-checkpoint")
         dirs.delete("t", n)
-    assert lab.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n0\n"
+    assert harness.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n0\n"
 
 
-def test_a_new_partition_waits_for_jobs_of_an_old_one(lab: Any) -> None:
+def test_a_new_partition_waits_for_jobs_of_an_old_one(harness: Any) -> None:
     """The event loop waits neither for the syncs of the deleted partition nor for the checkpoints."""
-    lab.flusher = io = DeferredIo()
-    dirs = lab.started()
-    lab.append(old := dirs.create("t", 0, ID, LogConfig()))
+    harness.flusher = io = DeferredIo()
+    dirs = harness.started()
+    harness.append(old := dirs.create("t", 0, ID, LogConfig()))
     dirs.checkpoint_recovery_points()
     io.run_all()
     old.flush()
@@ -414,18 +416,18 @@ def test_a_new_partition_waits_for_jobs_of_an_old_one(lab: Any) -> None:
             io.run_one()
         steps += 1
     assert steps == 2 and len(io) == 0
-    assert lab.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n0\n"
+    assert harness.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n0\n"
     io.drain = None  # type: ignore[assignment, method-assign]
     assert dirs.create("t", 0, OTHER, LogConfig()).log_end_offset == 0
 
 
 @pytest.mark.parametrize("waits", [False, True])
-def test_a_write_pending_at_the_deletion_does_not_reach_the_new_partition(lab: Any, waits: bool) -> None:
+def test_a_write_pending_at_the_deletion_does_not_reach_the_new_partition(harness: Any, waits: bool) -> None:
     """A sync follows it, and would write leader epochs to a path that the new partition has by then."""
-    lab.writer = writer = DeferredIo()
-    dirs = lab.started()
+    harness.writer = writer = DeferredIo()
+    dirs = harness.started()
     old = dirs.create("t", 0, ID, LogConfig())
-    lab.append(old, lab.batch(size=300_000), epoch=7)
+    harness.append(old, harness.batch(size=300_000), epoch=7)
     old.flush()
     dirs.delete("t", 0)
     while waits and (left := dirs.settling("t", 0)) is not None:
@@ -434,7 +436,7 @@ def test_a_write_pending_at_the_deletion_does_not_reach_the_new_partition(lab: A
     new = dirs.create("t", 0, OTHER, LogConfig())
     writer.run_all()
     new.close()
-    assert not lab.disk.exists("/data/t-0/leader-epoch-checkpoint")
+    assert not harness.disk.exists("/data/t-0/leader-epoch-checkpoint")
 
 
 class LanedIo(DeferredIo):
@@ -456,100 +458,100 @@ class LanedIo(DeferredIo):
                 self.drain_lane(lane)
 
 
-def test_a_new_partition_waits_for_the_old_one_and_for_its_copy(lab: Any) -> None:
+def test_a_new_partition_waits_for_the_old_one_and_for_its_copy(harness: Any) -> None:
     """A partition is deleted while it moves to another directory."""
-    lab.flusher = io = LanedIo()
-    dirs = lab.started("/a", "/b")
+    harness.flusher = io = LanedIo()
+    dirs = harness.started("/a", "/b")
     old = dirs.create("t", 0, ID, LogConfig(), dirs.directory_ids["/a"])
     copy = future_log.create(dirs, old, dirs.directories[1])
     io.run_all()
     for log in (old, copy):
-        lab.append(log, epoch=7)
+        harness.append(log, epoch=7)
         log.flush()
     dirs.delete("t", 0)
     dirs.delete_future("t", 0)
     new = dirs.create("t", 0, OTHER, LogConfig(), dirs.directory_ids["/a"])
     io.run_all()
-    assert not lab.disk.exists(f"{new.directory}/leader-epoch-checkpoint")
+    assert not harness.disk.exists(f"{new.directory}/leader-epoch-checkpoint")
 
 
-def test_checkpoints_share_writes_and_none_overtakes_another(lab: Any) -> None:
-    lab.flusher = io = DeferredIo()
-    dirs = lab.started()
+def test_checkpoints_share_writes_and_none_overtakes_another(harness: Any) -> None:
+    harness.flusher = io = DeferredIo()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
     io.run_all()
     path = "/data/replication-offset-checkpoint"
     checkpoints = log.log_dir.checkpoints
     first = checkpoints.write()
-    lab.append(log, lab.batch(3))
+    harness.append(log, harness.batch(3))
     later = [checkpoints.write([checkpoint.HIGH_WATERMARK]) for _ in range(5)]
     assert len(io) == 1
     io.run_one()
-    assert first.is_resolved and lab.disk.read(path).endswith(b"t 0 0\n") and len(io) == 1
-    lab.append(log, lab.batch(3))
+    assert first.is_resolved and harness.disk.read(path).endswith(b"t 0 0\n") and len(io) == 1
+    harness.append(log, harness.batch(3))
     io.run_one()
-    assert all(each.is_resolved for each in later) and lab.disk.read(path).endswith(b"t 0 3\n") and len(io) == 0
+    assert all(each.is_resolved for each in later) and harness.disk.read(path).endswith(b"t 0 3\n") and len(io) == 0
 
 
-def test_the_cleaners_offsets_are_checkpointed(lab: Any) -> None:
-    dirs = lab.started()
+def test_the_cleaners_offsets_are_checkpointed(harness: Any) -> None:
+    dirs = harness.started()
     path, checkpoints = "/data/cleaner-offset-checkpoint", dirs.directories[0].checkpoints
     checkpoints.write([checkpoint.CLEANER_OFFSET])
-    assert not lab.disk.exists(path), "it is not known which directory is clean"
+    assert not harness.disk.exists(path), "it is not known which directory is clean"
     checkpoints.cleaned = lambda: {("t", 0): 7}
     checkpoints.write([checkpoint.CLEANER_OFFSET])
-    assert lab.disk.read(path) == b"0\n1\nt 0 7\n"
+    assert harness.disk.read(path) == b"0\n1\nt 0 7\n"
 
 
-def test_a_lower_start_offset_is_checkpointed_at_once(lab: Any) -> None:
+def test_a_lower_start_offset_is_checkpointed_at_once(harness: Any) -> None:
     """After an unclean election, the log of a follower may end below its old start."""
-    dirs = lab.started()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
     log.truncate_fully(100)
     for _ in range(10):
-        lab.append(log)
+        harness.append(log)
     log.delete_records(105)
     dirs.checkpoint_log_start_offsets()
     log.truncate_to(50)
     for _ in range(10):
-        lab.append(log)
+        harness.append(log)
     log.flush()
     crash(dirs)
-    again = lab.dirs()
+    again = harness.dirs()
     again.open()
     again.load()
     log = again.logs["t", 0]
     assert (log.log_start_offset, log.log_end_offset) == (50, 60)
 
 
-def test_a_truncation_lowers_the_checkpoint_at_once(lab: Any) -> None:
-    dirs = lab.started()
+def test_a_truncation_lowers_the_checkpoint_at_once(harness: Any) -> None:
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
     for _ in range(4):
-        lab.append(log)
+        harness.append(log)
     log.flush()
     dirs.checkpoint_recovery_points()
     log.truncate_to(2)
-    assert lab.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n1\nt 0 2\n"
+    assert harness.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n1\nt 0 2\n"
 
 
-def test_a_log_that_ends_below_its_recovery_point_lowers_it(lab: Any) -> None:
+def test_a_log_that_ends_below_its_recovery_point_lowers_it(harness: Any) -> None:
     """Otherwise later records would count as synced after the next crash, because earlier ones were."""
-    dirs = lab.started()
+    dirs = harness.started()
     log = dirs.create("t", 0, ID, LogConfig())
     other = dirs.create("u", 0, ID, LogConfig())
     for each in (log, other):
         for _ in range(4):
-            lab.append(each)
+            harness.append(each)
         each.flush()
     dirs.checkpoint_recovery_points()
     size = log.active_segment.size
-    lab.disk.open(log.active_segment.path).truncate(size // 2 + 1)
+    harness.disk.open(log.active_segment.path).truncate(size // 2 + 1)
     dirs.release()
-    again = lab.dirs()
+    again = harness.dirs()
     again.open()
     again.load()
-    assert lab.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n2\nt 0 2\nu 0 4\n"
+    assert harness.disk.read("/data/recovery-point-offset-checkpoint") == b"0\n2\nt 0 2\nu 0 4\n"
 
 
 async def test_real_files_and_threads(tmp_path: Path) -> None:
@@ -606,10 +608,10 @@ async def _done(completion: Any) -> None:
 
 
 @pytest.mark.parametrize(("removed", "is_online"), [("/data/t-0", True), ("/data", False)])
-def test_deleting_a_partition_whose_directory_the_user_has_removed(lab: Any, removed: str, is_online: bool) -> None:
-    dirs = lab.started()
+def test_deleting_a_partition_whose_directory_the_user_has_removed(harness: Any, removed: str, is_online: bool) -> None:
+    dirs = harness.started()
     dirs.create("t", 0, b"t" * 16, LogConfig())
-    lab.disk.remove_tree(removed)
+    harness.disk.remove_tree(removed)
     with nullcontext() if is_online else pytest.raises(KafkaError):
         dirs.delete("t", 0)
     assert (dirs.get("t", 0), dirs.directories[0].failure is None) == (None, is_online)

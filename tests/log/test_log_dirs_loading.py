@@ -30,15 +30,15 @@ OTHER = b"\x22" * 16
 HEX = "00112233445566778899aabbccddeeff"
 
 
-def names(lab: Any, path: str) -> list[str]:
-    return [name for name in lab.disk.list_directory(path) if lab.disk.is_directory(f"{path}/{name}")]
+def names(harness: Any, path: str) -> list[str]:
+    return [name for name in harness.disk.list_directory(path) if harness.disk.is_directory(f"{path}/{name}")]
 
 
-def make(lab: Any, path: str, topic_id: bytes | None) -> None:
-    lab.disk.make_directory(path)
+def make(harness: Any, path: str, topic_id: bytes | None) -> None:
+    harness.disk.make_directory(path)
     if topic_id is not None:
         text = f"version: 0\ntopic_id: {uuid_text(topic_id)}"
-        lab.disk.write_atomic(f"{path}/partition.metadata", text.encode())
+        harness.disk.write_atomic(f"{path}/partition.metadata", text.encode())
 
 
 @pytest.mark.parametrize(
@@ -71,21 +71,21 @@ def test_a_long_name_keeps_its_partition() -> None:
 
 
 @pytest.mark.parametrize("name", ["lost+found", "foo-bar", ".snapshots", "t-0-delete"])
-def test_strangers_are_refused(lab: Any, name: str) -> None:
-    lab.started("/data").close()
-    lab.disk.make_directory(f"/data/{name}")
-    lab.disk.write_atomic("/data/a file", b"is nobody's business")
-    dirs = lab.dirs("/data")
+def test_strangers_are_refused(harness: Any, name: str) -> None:
+    harness.started("/data").close()
+    harness.disk.make_directory(f"/data/{name}")
+    harness.disk.write_atomic("/data/a file", b"is nobody's business")
+    dirs = harness.dirs("/data")
     dirs.open()
     with pytest.raises(LogDirError, match="is not a partition directory") as caught:
         dirs.load()
     assert f"/data/{name}" in str(caught.value) and "\n" not in str(caught.value)
 
 
-def test_strays(lab: Any) -> None:
-    dirs = lab.started("/data")
+def test_strays(harness: Any) -> None:
+    dirs = harness.started("/data")
     for topic, topic_id in (("t", ID), ("gone", ID), ("again", ID)):
-        lab.append(dirs.create(topic, 0, topic_id, LogConfig()))
+        harness.append(dirs.create(topic, 0, topic_id, LogConfig()))
     dirs.close()
     known = {"t": ID, "again": OTHER}
     asked = []
@@ -94,89 +94,89 @@ def test_strays(lab: Any) -> None:
         asked.append((topic, index, topic_id))
         return b"d" * 16 if known.get(topic) == topic_id else None
 
-    dirs = lab.started("/data", assigned_directory=assigned_directory)
+    dirs = harness.started("/data", assigned_directory=assigned_directory)
     assert sorted(asked) == [("again", 0, ID), ("gone", 0, ID), ("t", 0, ID)]
     assert sorted(dirs.logs) == [("t", 0)]
-    found = [parse_name(name) for name in names(lab, "/data")]
+    found = [parse_name(name) for name in names(harness, "/data")]
     assert found == [("again", 0, "-stray"), ("gone", 0, "-stray"), ("t", 0, "")]
     # A new partition gets the name, and the stray is kept.
     assert dirs.create("again", 0, OTHER, LogConfig()).log_end_offset == 0
     dirs.close()
-    dirs = lab.started("/data", assigned_directory=assigned_directory)
-    lab.clock.advance(10**9)
-    assert len(names(lab, "/data")) == 4 and sorted(dirs.logs) == [("again", 0), ("t", 0)]
+    dirs = harness.started("/data", assigned_directory=assigned_directory)
+    harness.clock.advance(10**9)
+    assert len(names(harness, "/data")) == 4 and sorted(dirs.logs) == [("again", 0), ("t", 0)]
 
 
-def test_a_copy_without_an_id_gives_way(lab: Any, caplog: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_copy_without_an_id_gives_way(harness: Any, caplog: Any) -> None:
+    dirs = harness.started("/a", "/b")
     log = dirs.create("t", 0, ID, LogConfig(), dirs.directory_ids["/a"])
-    lab.append(log)
+    harness.append(log)
     dirs.close()
-    make(lab, "/b/t-0", None)
-    dirs = lab.started("/a", "/b", assigned_directory=lambda *_: b"d" * 16)
+    make(harness, "/b/t-0", None)
+    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: b"d" * 16)
     assert dirs.logs["t", 0].log_dir.path == "/a" and dirs.logs["t", 0].log_end_offset == 1
-    assert [parse_name(name) for name in names(lab, "/b")] == [("t", 0, "-stray")]
+    assert [parse_name(name) for name in names(harness, "/b")] == [("t", 0, "-stray")]
     assert "/b/t-0 is a second copy of a partition" in caplog.text
 
 
-def test_an_unfinished_move_that_the_metadata_has_taken_over(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_an_unfinished_move_that_the_metadata_has_taken_over(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     home = dirs.directory_ids["/b"]
     log = dirs.create("t", 0, ID, LogConfig(), dirs.directory_ids["/a"])
-    lab.append(log)
+    harness.append(log)
     dirs.close()
-    make(lab, f"/b/t-0.{HEX}-future", ID)
-    make(lab, f"/a/u-0.{HEX}-future", ID)
-    lab.disk.write_atomic(f"/b/t-0.{HEX}-future/marker", b"")
-    dirs = lab.started("/a", "/b", assigned_directory=lambda *_: home)
-    assert dirs.logs["t", 0].directory == "/b/t-0" and lab.disk.exists("/b/t-0/marker")
-    assert [parse_name(name) for name in names(lab, "/a")] == [("t", 0, "-delete"), ("u", 0, "-future")]
-    lab.clock.advance(60_000)
-    assert names(lab, "/a") == [f"u-0.{HEX}-future"]
+    make(harness, f"/b/t-0.{HEX}-future", ID)
+    make(harness, f"/a/u-0.{HEX}-future", ID)
+    harness.disk.write_atomic(f"/b/t-0.{HEX}-future/marker", b"")
+    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: home)
+    assert dirs.logs["t", 0].directory == "/b/t-0" and harness.disk.exists("/b/t-0/marker")
+    assert [parse_name(name) for name in names(harness, "/a")] == [("t", 0, "-delete"), ("u", 0, "-future")]
+    harness.clock.advance(60_000)
+    assert names(harness, "/a") == [f"u-0.{HEX}-future"]
 
 
-def test_an_unfinished_move_is_gone_on_with(lab: Any) -> None:
+def test_an_unfinished_move_is_gone_on_with(harness: Any) -> None:
     """The moving log is loaded next to the current one, with the checkpoints of its own directory."""
-    dirs = lab.started("/a", "/b")
+    dirs = harness.started("/a", "/b")
     home = dirs.directory_ids["/a"]
     log = dirs.create("t", 0, ID, LogConfig(), home)
     for _ in range(3):
-        lab.append(log)
+        harness.append(log)
     future = future_log.create(dirs, log, dirs.directories[1])
     future_log.copy_some(log, future, 1)
     gone = dirs.create("gone", 0, OTHER, LogConfig(), home)
     future_log.create(dirs, gone, dirs.directories[1])
     dirs.close()
-    assert checkpoint.read_offsets(lab.disk, f"/a/{checkpoint.RECOVERY_POINT}") == {("t", 0): 3, ("gone", 0): 0}
-    assert checkpoint.read_offsets(lab.disk, f"/b/{checkpoint.RECOVERY_POINT}") == {("t", 0): 1, ("gone", 0): 0}
-    dirs = lab.started("/a", "/b", assigned_directory=lambda topic, _index, _id: home if topic == "t" else None)
+    assert checkpoint.read_offsets(harness.disk, f"/a/{checkpoint.RECOVERY_POINT}") == {("t", 0): 3, ("gone", 0): 0}
+    assert checkpoint.read_offsets(harness.disk, f"/b/{checkpoint.RECOVERY_POINT}") == {("t", 0): 1, ("gone", 0): 0}
+    dirs = harness.started("/a", "/b", assigned_directory=lambda topic, _index, _id: home if topic == "t" else None)
     assert dirs.futures.keys() == dirs.logs.keys() == {("t", 0)}
     assert dirs.futures["t", 0].directory == future.directory
     assert (dirs.futures["t", 0].log_end_offset, dirs.futures["t", 0].recovery_point) == (1, 1)
-    assert [parse_name(name) for name in names(lab, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-future")]
+    assert [parse_name(name) for name in names(harness, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-future")]
     dirs.delete_future("t", 0)
-    assert [parse_name(name) for name in names(lab, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-delete")]
+    assert [parse_name(name) for name in names(harness, "/b")] == [("gone", 0, "-stray"), ("t", 0, "-delete")]
     dirs.close()
-    assert checkpoint.read_offsets(lab.disk, f"/b/{checkpoint.RECOVERY_POINT}") == {}
+    assert checkpoint.read_offsets(harness.disk, f"/b/{checkpoint.RECOVERY_POINT}") == {}
 
 
-def test_a_copy_whose_replica_is_not_here_is_left_alone(lab: Any, caplog: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_copy_whose_replica_is_not_here_is_left_alone(harness: Any, caplog: Any) -> None:
+    dirs = harness.started("/a", "/b")
     home = dirs.directory_ids["/a"]
     future_log.create(dirs, dirs.create("t", 0, ID, LogConfig(), home), dirs.directories[1])
     dirs.close()
-    lab.disk.remove_tree("/a/t-0")
-    dirs = lab.started("/a", "/b", assigned_directory=lambda *_: home)
+    harness.disk.remove_tree("/a/t-0")
+    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: home)
     assert dirs.futures == {} and "unfinished move" in caplog.text
-    assert [parse_name(name) for name in names(lab, "/b")] == [("t", 0, "-future")]
+    assert [parse_name(name) for name in names(harness, "/b")] == [("t", 0, "-future")]
 
 
-def test_no_further_log_once_it_is_stopped(lab: Any) -> None:
-    dirs = lab.started("/data")
+def test_no_further_log_once_it_is_stopped(harness: Any) -> None:
+    dirs = harness.started("/data")
     for n in range(5):
         dirs.create("t", n, ID, LogConfig())
     dirs.close()
-    dirs = lab.dirs("/data")
+    dirs = harness.dirs("/data")
     dirs.open()
     done: list[int] = []
     loading = dirs.begin_load(dirs.survey(), progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None))
@@ -229,63 +229,63 @@ async def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
     assert all((tmp_path / name / ".kafka_cleanshutdown").exists() for name in "ab")
 
 
-def test_a_clean_start_has_nothing_to_complain_of(lab: Any, caplog: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_clean_start_has_nothing_to_complain_of(harness: Any, caplog: Any) -> None:
+    dirs = harness.started("/a", "/b")
     for n in range(4):
         log = dirs.create("t", n, ID, LogConfig())
         for _ in range(n):
-            lab.append(log, lab.batch(3))
+            harness.append(log, harness.batch(3))
     dirs.close(7)
     caplog.clear()
-    assert [log.log_end_offset for _, log in sorted(lab.started("/a", "/b").logs.items())] == [0, 3, 6, 9]
+    assert [log.log_end_offset for _, log in sorted(harness.started("/a", "/b").logs.items())] == [0, 3, 6, 9]
     assert [r.message for r in caplog.records if r.levelname != "INFO"] == []
 
 
-def test_a_start_without_descriptors_changes_nothing(lab: Any) -> None:
+def test_a_start_without_descriptors_changes_nothing(harness: Any) -> None:
     """Partitions that were not loaded would start empty, and records that were deleted from them would be back."""
-    lab.disk = disk = FaultyDisk()
-    dirs = lab.started()
+    harness.disk = disk = FaultyDisk()
+    dirs = harness.started()
     for number in range(3):
         log = dirs.create("t", number, ID, LogConfig())
         for _ in range(5):
-            lab.append(log)
+            harness.append(log)
         log.delete_records(3)
     dirs.close()
-    dirs = lab.dirs()
+    dirs = harness.dirs()
     dirs.open()
     disk.fail("open", errno.EMFILE, path="/data/t-1/*", times=None)
     with pytest.raises(LogDirError, match=r"could not load the logs in /data: .* Too many open files"):
         dirs.load()
     dirs.close()
     disk.heal()
-    dirs = lab.dirs()
+    dirs = harness.dirs()
     dirs.open()
     dirs.load()
     assert [dirs.create("t", number, ID, LogConfig()).log_start_offset for number in range(3)] == [3, 3, 3]
 
 
-def test_a_metadata_log_that_is_cut_first_leaves_the_checkpoints_of_others(lab: Any) -> None:
+def test_a_metadata_log_that_is_cut_first_leaves_the_checkpoints_of_others(harness: Any) -> None:
     """A node of a quorum catches up with the metadata before it loads its partitions."""
-    dirs = lab.started(load=False)
+    dirs = harness.started(load=False)
     metadata = dirs.open_metadata_log(LogConfig())
     dirs.load()
     partition = dirs.create("t", 0, ID, LogConfig())
     for log in (metadata, partition):
         for _ in range(5):
-            lab.append(log)
+            harness.append(log)
         log.flush()
     partition.delete_records(2)
     dirs.checkpoint_recovery_points()
     dirs.checkpoint_log_start_offsets()
     dirs.release()
-    again = lab.dirs()
+    again = harness.dirs()
     again.open()
     log = again.open_metadata_log(LogConfig())
     log.truncate_to(3)
     log.truncate_fully(1)
     log.increment_log_start_offset(1)
     log.truncate_fully(0)
-    points = lab.log_dir().read_checkpoint(checkpoint.RECOVERY_POINT)
+    points = harness.log_dir().read_checkpoint(checkpoint.RECOVERY_POINT)
     assert points == {("__cluster_metadata", 0): 0, ("t", 0): 5}
     again.load()
     found = again.get("t", 0)

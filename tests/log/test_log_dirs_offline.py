@@ -56,13 +56,13 @@ class FailingDisk(MemoryDisk):
 
 
 @pytest.fixture
-def lab(lab: Any) -> Any:
-    lab.disk = FailingDisk()
-    return lab
+def harness(harness: Any) -> Any:
+    harness.disk = FailingDisk()
+    return harness
 
 
-def test_what_is_told_of_a_failure(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_what_is_told_of_a_failure(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     ids = dict(dirs.directory_ids)
     logs = [dirs.create("t", n, ID, LogConfig()) for n in range(4)]
     lost = [log for log in logs if log.log_dir.path == "/b"]
@@ -71,49 +71,49 @@ def test_what_is_told_of_a_failure(lab: Any) -> None:
     lost[0].log_dir.fail(OSError(errno.EIO, "Input/output error"))
     # The failed caller still uses the log: the directory is released afterwards.
     assert not told and dirs.get("t", lost[0].partition) is lost[0]
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     assert told == [(lost[0].log_dir, ids["/b"], lost)]
     assert dirs.directory_ids == {"/a": ids["/a"]} and dirs.has_offline
     assert {log.log_dir.path for log in dirs.logs.values()} == {"/a"}
     # The lock is released: the disk can be unmounted, or checked with other tools.
-    lab.disk.lock("/b/.lock").release()
+    harness.disk.lock("/b/.lock").release()
 
 
 @pytest.mark.parametrize("named", ["the failed one", MIGRATING_DIR, LOST_DIR])
-def test_what_may_be_in_a_failed_directory_is_not_made_again(lab: Any, named: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_what_may_be_in_a_failed_directory_is_not_made_again(harness: Any, named: Any) -> None:
+    dirs = harness.started("/a", "/b")
     home = dirs.directory_ids["/b"] if named == "the failed one" else named
     dirs.directories[1].fail(OSError(errno.EIO, "Input/output error"))
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     with pytest.raises(KafkaError) as caught:
         dirs.create("t", 0, ID, LogConfig(), home)
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR and "/b" in str(caught.value)
 
 
-def test_what_is_new_is_made_beside_a_failed_directory(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_what_is_new_is_made_beside_a_failed_directory(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     dirs.directories[1].fail(OSError(errno.EIO, "Input/output error"))
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     assert dirs.create("t", 0, ID, LogConfig(), UNASSIGNED_DIR).log_dir.path == "/a"
     assert dirs.create("t", 1, ID, LogConfig(), dirs.directory_ids["/a"]).log_dir.path == "/a"
 
 
 @pytest.mark.parametrize("named", [OTHER, MIGRATING_DIR, LOST_DIR])
-def test_a_directory_that_is_gone_keeps_no_partition_away(lab: Any, named: bytes) -> None:
+def test_a_directory_that_is_gone_keeps_no_partition_away(harness: Any, named: bytes) -> None:
     """Its disk was replaced, or it was removed from log.dirs: as in Kafka, its replicas start empty in another one."""
-    dirs = lab.started("/a", "/b")
+    dirs = harness.started("/a", "/b")
     dirs.create("t", 0, ID, LogConfig())
     assert dirs.create("t", 1, ID, LogConfig(), named).log_dir.path == "/b"
 
 
-def test_a_new_partition_goes_where_the_disk_works(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_new_partition_goes_where_the_disk_works(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     dirs.create("t", 0, ID, LogConfig())
-    lab.disk.broken.add("/b")
+    harness.disk.broken.add("/b")
     # /b has the fewest logs, and fails.
     assert dirs.create("t", 1, ID, LogConfig()).log_dir.path == "/a"
     assert [directory.path for directory in dirs.online] == ["/a"]
-    lab.disk.broken.add("/a")
+    harness.disk.broken.add("/a")
     with pytest.raises(KafkaError) as caught:
         dirs.create("t", 2, ID, LogConfig())
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR
@@ -131,13 +131,13 @@ def test_a_new_partition_goes_where_the_disk_works(lab: Any) -> None:
     ],
     ids=["unreadable", "meta.properties unreadable", "unknown version", "no directory id"],
 )
-def test_offline_from_the_start(lab: Any, break_it: Any, caplog: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_offline_from_the_start(harness: Any, break_it: Any, caplog: Any) -> None:
+    dirs = harness.started("/a", "/b")
     for n in range(2):
-        lab.append(dirs.create("t", n, ID, LogConfig()))
+        harness.append(dirs.create("t", n, ID, LogConfig()))
     dirs.close(7)
-    break_it(lab.disk)
-    dirs = lab.started("/a", "/b")
+    break_it(harness.disk)
+    dirs = harness.started("/a", "/b")
     assert [directory.path for directory in dirs.online] == ["/a"] and list(dirs.directory_ids) == ["/a"]
     assert [log.log_dir.path for log in dirs.logs.values()] == ["/a"]
     assert dirs.previous_broker_epoch == -1  # one directory was missing at the last shutdown
@@ -146,20 +146,20 @@ def test_offline_from_the_start(lab: Any, break_it: Any, caplog: Any) -> None:
     dirs.close(8)
 
 
-def test_nothing_is_missing_when_the_directory_is_back(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_nothing_is_missing_when_the_directory_is_back(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     logs = [dirs.create("t", n, ID, LogConfig()) for n in range(2)]
     for log in logs:
-        lab.append(log, lab.batch(3))
-    lab.disk.broken.add("/b")
+        harness.append(log, harness.batch(3))
+    harness.disk.broken.add("/b")
     lost = next(log for log in logs if log.log_dir.path == "/b")
     lost.log_dir.fail(OSError(errno.EIO, "Input/output error"))
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     kept = dirs.get("t", 1 - lost.partition)
-    lab.append(kept, lab.batch(2))
+    harness.append(kept, harness.batch(2))
     dirs.close(7)
-    lab.disk.broken.clear()
-    dirs = lab.started("/a", "/b")
+    harness.disk.broken.clear()
+    dirs = harness.started("/a", "/b")
     assert {key: log.log_end_offset for key, log in dirs.logs.items()} == {
         ("t", lost.partition): 3,
         ("t", 1 - lost.partition): 5,
@@ -167,37 +167,37 @@ def test_nothing_is_missing_when_the_directory_is_back(lab: Any) -> None:
     assert dirs.previous_broker_epoch == -1
 
 
-def test_a_partition_that_cannot_be_loaded_takes_its_directory_offline(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_partition_that_cannot_be_loaded_takes_its_directory_offline(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     for n in range(4):
         dirs.create("t", n, ID, LogConfig())
     dirs.close(7)
-    lab.disk.write_atomic("/b/t-1/partition.metadata", b"hello")
-    dirs = lab.started("/a", "/b", assigned_directory=lambda *_: ID)
+    harness.disk.write_atomic("/b/t-1/partition.metadata", b"hello")
+    dirs = harness.started("/a", "/b", assigned_directory=lambda *_: ID)
     assert sorted(dirs.logs) == [("t", 0), ("t", 2)]
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     assert list(dirs.directory_ids) == ["/a"]
     dirs.close(8)
-    assert not lab.disk.exists("/b/.kafka_cleanshutdown")
+    assert not harness.disk.exists("/b/.kafka_cleanshutdown")
 
 
-def test_all_directories_unusable(lab: Any) -> None:
-    lab.disk.broken |= {"/a", "/b"}
+def test_all_directories_unusable(harness: Any) -> None:
+    harness.disk.broken |= {"/a", "/b"}
     with pytest.raises(LogDirError, match=r"no log directory can be used: /a: Input/output error; /b: Input"):
-        lab.dirs("/a", "/b").open()
+        harness.dirs("/a", "/b").open()
 
 
-def test_the_epochs_of_the_clean_stops_must_agree(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_the_epochs_of_the_clean_stops_must_agree(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     dirs.close(7)
-    lab.disk.write_atomic("/b/.kafka_cleanshutdown", b'{"version":0,"brokerEpoch":6}')
-    assert lab.started("/a", "/b").previous_broker_epoch == -1
+    harness.disk.write_atomic("/b/.kafka_cleanshutdown", b'{"version":0,"brokerEpoch":6}')
+    assert harness.started("/a", "/b").previous_broker_epoch == -1
 
 
 @pytest.mark.posix("symbolic links need a privilege")
-def test_the_same_directory_twice(lab: Any, tmp_path: Path) -> None:
+def test_the_same_directory_twice(harness: Any, tmp_path: Path) -> None:
     with pytest.raises(LogDirError, match=r"log\.dirs contains /a/ twice"):
-        lab.dirs("/a", "/b", "/a/").open()
+        harness.dirs("/a", "/b", "/a/").open()
     (tmp_path / "data").mkdir()
     (tmp_path / "link").symlink_to("data")
     io = InlineIo()
@@ -225,55 +225,55 @@ def test_directories_on_a_real_disk(tmp_path: Path) -> None:
     dirs.close()
 
 
-def test_an_old_file_gets_a_directory_id(lab: Any) -> None:
-    lab.disk.make_directory("/a")
-    lab.disk.write_atomic("/a/meta.properties", b"version=0\nbroker.id=1\ncluster.id=cluster\n")
-    dirs = lab.dirs("/a")
+def test_an_old_file_gets_a_directory_id(harness: Any) -> None:
+    harness.disk.make_directory("/a")
+    harness.disk.write_atomic("/a/meta.properties", b"version=0\nbroker.id=1\ncluster.id=cluster\n")
+    dirs = harness.dirs("/a")
     found = dirs.open()
     assert (found.cluster_id, found.node_id) == ("cluster", 1)
     dirs.close()
-    again = lab.dirs("/a")
+    again = harness.dirs("/a")
     again.open()
     assert again.directory_ids == dirs.directory_ids
     again.release()
-    lab.disk.write_atomic("/a/meta.properties", b"hello")
+    harness.disk.write_atomic("/a/meta.properties", b"hello")
     with pytest.raises(LogDirError, match=r"cluster\.id is missing"):
-        lab.dirs("/a", "/b").open()
+        harness.dirs("/a", "/b").open()
 
 
-def test_a_start_that_is_refused_leaves_clean_directories_clean(lab: Any) -> None:
-    dirs = lab.started("/a", "/b")
+def test_a_start_that_is_refused_leaves_clean_directories_clean(harness: Any) -> None:
+    dirs = harness.started("/a", "/b")
     for n in range(2):
-        lab.append(dirs.create("t", n, ID, LogConfig()))
+        harness.append(dirs.create("t", n, ID, LogConfig()))
     dirs.close(7)
-    checkpoint = lab.disk.read("/a/recovery-point-offset-checkpoint")
-    lab.disk.make_directory("/b/lost+found")
-    refused = lab.dirs("/a", "/b")
+    checkpoint = harness.disk.read("/a/recovery-point-offset-checkpoint")
+    harness.disk.make_directory("/b/lost+found")
+    refused = harness.dirs("/a", "/b")
     refused.open()
     with pytest.raises(LogDirError, match=r"/b/lost\+found is not a partition directory"):
         refused.load()
     refused.close()
-    lab.disk.remove_tree("/b/lost+found")
-    assert lab.disk.read("/a/recovery-point-offset-checkpoint") == checkpoint
-    dirs = lab.started("/a", "/b")
+    harness.disk.remove_tree("/b/lost+found")
+    assert harness.disk.read("/a/recovery-point-offset-checkpoint") == checkpoint
+    dirs = harness.started("/a", "/b")
     assert dirs.previous_broker_epoch == 7
-    crash_of = lab.dirs("/a", "/b")
+    crash_of = harness.dirs("/a", "/b")
     dirs.release()
     crash_of.open()
     crash_of.take_clean_shutdowns()
     crash_of.close()
     # After an unclean shutdown, a start that does not load the logs must not mark them as clean.
-    assert not lab.disk.exists("/a/.kafka_cleanshutdown")
+    assert not harness.disk.exists("/a/.kafka_cleanshutdown")
 
 
-def test_a_directory_for_the_metadata_alone(lab: Any) -> None:
+def test_a_directory_for_the_metadata_alone(harness: Any) -> None:
     def make() -> LogDirs:
         io = InlineIo()
         return LogDirs(
             ["/a", "/b"],
-            disk=lab.disk,
-            runtime=Runtime(lab.clock),
-            entropy=lab.entropy,
+            disk=harness.disk,
+            runtime=Runtime(harness.clock),
+            entropy=harness.entropy,
             writer=io,
             flusher=io,
             metadata_path="/meta",
@@ -287,7 +287,7 @@ def test_a_directory_for_the_metadata_alone(lab: Any) -> None:
     assert own.path == "/meta" and own not in dirs.online and own in dirs.healthy
     assert sorted(dirs.directory_ids) == ["/a", "/b", "/meta"]
     assert set(dirs.registered_ids) == {dirs.directory_ids["/a"], dirs.directory_ids["/b"]}
-    lab.append(dirs.open_metadata_log(LogConfig(), own), lab.batch(3))
+    harness.append(dirs.open_metadata_log(LogConfig(), own), harness.batch(3))
     for n in range(4):
         dirs.create("t", n, ID, LogConfig())
     assert {log.log_dir.path for log in dirs.logs.values()} == {"/a", "/b"}
@@ -300,15 +300,15 @@ def test_a_directory_for_the_metadata_alone(lab: Any) -> None:
     assert dirs.previous_broker_epoch == 7
     own = dirs.directories[-1]
     own.fail(OSError(errno.EIO, "Input/output error"))
-    lab.clock.advance(0)
+    harness.clock.advance(0)
     assert not dirs.has_offline and len(dirs.online) == 2 and not dirs.healthy[-1].failure
     assert dirs.create("u", 0, ID, LogConfig(), OTHER).log_end_offset == 0
     dirs.close()
 
 
-def test_the_order_of_registered_directories(lab: Any) -> None:
+def test_the_order_of_registered_directories(harness: Any) -> None:
     """Kafka compares ids as signed numbers: an id with the high bit set comes first."""
-    dirs = lab.dirs("/a", "/b", "/c")
+    dirs = harness.dirs("/a", "/b", "/c")
     dirs.open()
     dirs.directory_ids = {"/a": b"\x01" * 16, "/b": b"\x7f" * 16, "/c": b"\x80" + b"\x00" * 15}
     assert dirs.registered_ids == [b"\x80" + b"\x00" * 15, b"\x01" * 16, b"\x7f" * 16]

@@ -19,8 +19,8 @@ class Batch(NamedTuple):
 
 
 class Model:
-    def __init__(self, lab, seed):
-        self.lab, self.log, self.chance = lab, lab.open({"index.interval.bytes": 200}), random.Random(seed)
+    def __init__(self, harness, seed):
+        self.harness, self.log, self.chance = harness, harness.open({"index.interval.bytes": 200}), random.Random(seed)
         self.batches, self.start, self.committed = [], 0, 0
 
     @property
@@ -33,15 +33,15 @@ class Model:
         if kind == "data":
             sequence = sum(b.last - b.first + 1 for b in self.batches if (b.producer, b.kind) == (producer, "data"))
             size, count = self.chance.randrange(100), self.chance.randint(1, 3)
-            batch, more = self.lab.batch(count, size=size, base_sequence=sequence, **ids), {}
+            batch, more = self.harness.batch(count, size=size, base_sequence=sequence, **ids), {}
         else:
             key = records.control_key(records.CONTROL_ABORT if kind == "abort" else records.CONTROL_COMMIT)
-            marker = records.Record(0, self.lab.clock.time_ms(), key, struct.pack(">hi", 0, 0))
+            marker = records.Record(0, self.harness.clock.time_ms(), key, struct.pack(">hi", 0, 0))
             batch, more = (
                 memoryview(bytearray(records.build_batch([marker], control=True, **ids))),
                 {"origin": COORDINATOR},
             )
-        appended = self.log.append_as_leader(batch, 0, now_ms=self.lab.clock.time_ms(), **more)
+        appended = self.log.append_as_leader(batch, 0, now_ms=self.harness.clock.time_ms(), **more)
         self.batches.append(Batch(self.end, appended.last_offset, producer, kind, bytes(batch)))
 
     def boundary(self, low):
@@ -99,20 +99,20 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(16))
-def test_reads_and_offsets_follow_each_change(lab, seed):
-    model = Model(lab, seed)
+def test_reads_and_offsets_follow_each_change(harness, seed):
+    model = Model(harness, seed)
     steps = [model.append] * 10 + [model.commit, model.truncate, model.truncate, model.skip, model.roll]
     for _ in range(100):
         model.chance.choice(steps)()
         model.check()
 
 
-def test_a_read_after_a_truncation_does_not_begin_at_a_former_position(lab):
-    log = lab.open()
+def test_a_read_after_a_truncation_does_not_begin_at_a_former_position(harness):
+    log = harness.open()
     for count in (1, 1, 1):
-        lab.append(log, lab.batch(count))
+        harness.append(log, harness.batch(count))
     assert log.read(2, 1).data
     log.truncate_to(1)
-    lab.append(log, lab.batch(1, size=500))
-    lab.append(log, last := lab.batch(1))
+    harness.append(log, harness.batch(1, size=500))
+    harness.append(log, last := harness.batch(1))
     assert bytes(log.read(2, 1).data) == bytes(last)

@@ -20,16 +20,16 @@ from klamm.metadata.log_replay import log_batches
 
 
 @pytest.fixture
-def log(lab: Any, tmp_path: Path) -> PartitionLog:
-    lab.disk = RealDisk()
-    log: PartitionLog = lab.open({"segment.bytes": 1 << 20}, log_dir=lab.log_dir(str(tmp_path)))
+def log(harness: Any, tmp_path: Path) -> PartitionLog:
+    harness.disk = RealDisk()
+    log: PartitionLog = harness.open({"segment.bytes": 1 << 20}, log_dir=harness.log_dir(str(tmp_path)))
     for _ in range(20):
-        append(lab, log)
+        append(harness, log)
     return log
 
 
-def append(lab: Any, log: PartitionLog) -> None:
-    lab.append(log, lab.batch(1, size=30_000))
+def append(harness: Any, log: PartitionLog) -> None:
+    harness.append(log, harness.batch(1, size=30_000))
 
 
 def offsets(data: Any) -> list[int]:
@@ -46,13 +46,13 @@ def read(log: PartitionLog, offset: int) -> memoryview:
 
 
 @pytest.mark.posix("files are not mapped")
-def test_the_active_segment_is_mapped_as_far_as_it_is_written(lab: Any, log: PartitionLog) -> None:
+def test_the_active_segment_is_mapped_as_far_as_it_is_written(harness: Any, log: PartitionLog) -> None:
     first = read(log, 0)
-    append(lab, log)
+    append(harness, log)
     assert offsets(first) == list(range(20))
     assert offsets(read(log, 0)) == list(range(21))
     assert isinstance(log.read(18, 91_000).data, memoryview), "within the mapping"
-    append(lab, log)
+    append(harness, log)
     assert offsets(log.read(21, 40_000).data) == [21], "after the mapping, and small"
 
 
@@ -67,10 +67,10 @@ def test_a_copy_for_readers_in_the_process(log: PartitionLog) -> None:
 
 
 @pytest.mark.posix("files are not mapped")
-def test_nothing_of_a_mapping_is_looked_at(lab: Any, log: PartitionLog, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_of_a_mapping_is_looked_at(harness: Any, log: PartitionLog, monkeypatch: pytest.MonkeyPatch) -> None:
     """A page that the disk cannot read would end the process. The test uses a mapping without read access."""
     while len(log.segments) < 3:
-        append(lab, log)
+        append(harness, log)
     unreadable: list[mmap.mmap] = []
 
     def view(file: RealFile) -> memoryview:
@@ -85,22 +85,22 @@ def test_nothing_of_a_mapping_is_looked_at(lab: Any, log: PartitionLog, monkeypa
 
 
 @pytest.mark.posix("files are not mapped")
-def test_a_segment_that_was_mapped_while_active_is_read_whole_when_sealed(lab: Any, log: PartitionLog) -> None:
+def test_a_segment_that_was_mapped_while_active_is_read_whole_when_sealed(harness: Any, log: PartitionLog) -> None:
     read(log, 0)
     while len(log.segments) == 1:
-        append(lab, log)
+        append(harness, log)
     rolled_at = log.segments.last.base_offset
     assert rolled_at > 20
     assert offsets(read(log, 15)) == list(range(15, rolled_at))
 
 
 @pytest.mark.posix("files are not mapped")
-def test_what_was_read_stays_when_the_log_is_cut_below_it(lab: Any, log: PartitionLog) -> None:
+def test_what_was_read_stays_when_the_log_is_cut_below_it(harness: Any, log: PartitionLog) -> None:
     held = read(log, 0)
     log.truncate_to(5)
     # The pages after the new end are still there: a shortened file would end the process here.
     assert offsets(held) == list(range(20))
-    append(lab, log)
+    append(harness, log)
     assert offsets(read(log, 0)) == list(range(6))
     assert Path(log.active_segment.path).stat().st_size == log.active_segment.size
 
@@ -134,13 +134,13 @@ def unreadable(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
 
 def test_a_move_between_directories_reads_copies(
-    lab: Any, tmp_path: Path, no_views: None, unreadable: set[str], caplog: pytest.LogCaptureFixture
+    harness: Any, tmp_path: Path, no_views: None, unreadable: set[str], caplog: pytest.LogCaptureFixture
 ) -> None:
-    lab.disk = RealDisk()
-    dirs = lab.started(*(str(tmp_path / name) for name in "ab"))
+    harness.disk = RealDisk()
+    dirs = harness.started(*(str(tmp_path / name) for name in "ab"))
     current = dirs.create("t", 0, b"t" * 16, LogConfig())
     for _ in range(10):
-        append(lab, current)
+        append(harness, current)
     future = future_log.create(dirs, current, next(d for d in dirs.directories if d is not current.log_dir))
     assert future_log.copy_some(current, future, 200_000) > 100_000
     unreadable.add(current.directory)

@@ -48,20 +48,20 @@ def few(monkeypatch: pytest.MonkeyPatch) -> OpenSegments:
 
 
 @pytest.fixture
-def log(lab: Any, tmp_path: Path) -> Any:
-    lab.disk = RealDisk()
-    log = lab.open({"segment.bytes": 80_000}, log_dir=lab.log_dir(str(tmp_path)))
+def log(harness: Any, tmp_path: Path) -> Any:
+    harness.disk = RealDisk()
+    log = harness.open({"segment.bytes": 80_000}, log_dir=harness.log_dir(str(tmp_path)))
     for _ in range(SEGMENTS):
-        lab.append(log, lab.batch(2, size=35_000))
+        harness.append(log, harness.batch(2, size=35_000))
     assert len(log.segments) == SEGMENTS
     yield log
     log.close_files()
 
 
-def test_sealed_segments_hold_no_descriptor(lab: Any, log: Any) -> None:
+def test_sealed_segments_hold_no_descriptor(harness: Any, log: Any) -> None:
     before = descriptors()
     for _ in range(20):
-        lab.append(log, lab.batch(2, size=35_000))
+        harness.append(log, harness.batch(2, size=35_000))
     assert descriptors() == before
 
 
@@ -98,7 +98,7 @@ def test_views_of_deleted_segments_are_read_to_their_end(log: Any, few: OpenSegm
     assert descriptors() <= before + 1, "the mappings of deleted segments are released with the last view"
 
 
-def test_a_file_with_views_in_use_is_never_truncated(lab: Any, log: Any, few: OpenSegments) -> None:
+def test_a_file_with_views_in_use_is_never_truncated(harness: Any, log: Any, few: OpenSegments) -> None:
     held = log.read(0, 1 << 20).data
     for offset in range(2, 40, 2):
         log.read(offset, 1 << 20)
@@ -108,25 +108,25 @@ def test_a_file_with_views_in_use_is_never_truncated(lab: Any, log: Any, few: Op
     assert bytes(held) == whole and log.log_end_offset == 0
 
 
-def test_a_sealed_segment_is_closed_after_its_last_pending_write(lab: Any, tmp_path: Path) -> None:
-    lab.disk, lab.writer = RealDisk(), DeferredIo()
-    log = lab.open({"segment.bytes": 3 * LARGE_WRITE_BYTES}, log_dir=lab.log_dir(str(tmp_path)))
-    large = [lab.batch(1, size=LARGE_WRITE_BYTES) for _ in range(4)]
+def test_a_sealed_segment_is_closed_after_its_last_pending_write(harness: Any, tmp_path: Path) -> None:
+    harness.disk, harness.writer = RealDisk(), DeferredIo()
+    log = harness.open({"segment.bytes": 3 * LARGE_WRITE_BYTES}, log_dir=harness.log_dir(str(tmp_path)))
+    large = [harness.batch(1, size=LARGE_WRITE_BYTES) for _ in range(4)]
     for batch in large:
-        log.append_as_leader(batch, 0, now_ms=lab.clock.time_ms())
+        log.append_as_leader(batch, 0, now_ms=harness.clock.time_ms())
     first, second = log.segments
     assert first.is_sealed and descriptors_of(first)
-    lab.writer.run_one()
+    harness.writer.run_one()
     assert descriptors_of(first), "another write is pending"
-    lab.writer.run_one()
+    harness.writer.run_one()
     assert not descriptors_of(first)
-    lab.writer.run_all()
+    harness.writer.run_all()
     assert descriptors_of(second)
     log.advance_high_watermark()
     assert [batch.base_offset for batch in records.batches(log.read(0, 1 << 30).data)] == [0, 1]
 
 
-def test_no_event_loop_closes_the_segments_of_another(lab: Any, log: Any, few: OpenSegments) -> None:
+def test_no_event_loop_closes_the_segments_of_another(harness: Any, log: Any, few: OpenSegments) -> None:
     """Clusters in one process have one thread each."""
     here = [segment for segment in log.segments if segment.is_sealed]
     for segment in here[:OPEN_MAX]:

@@ -29,9 +29,9 @@ def offsets(data: Any) -> list[tuple[int, int]]:
     return [(batch.base_offset, batch.last_offset) for batch in found]
 
 
-def test_offsets_and_epochs_are_placed_in_the_batch(lab: Any) -> None:
-    log = lab.open()
-    results = [lab.append(log, lab.batch(count), epoch) for count, epoch in ((3, 0), (1, 0), (2, 5))]
+def test_offsets_and_epochs_are_placed_in_the_batch(harness: Any) -> None:
+    log = harness.open()
+    results = [harness.append(log, harness.batch(count), epoch) for count, epoch in ((3, 0), (1, 0), (2, 5))]
     assert [(a.base_offset, a.last_offset) for a in results] == [(0, 2), (3, 3), (4, 5)]
     assert all(a.written is None and a.log_append_time_ms == -1 and a.log_start_offset == 0 for a in results)
     data = log.read(0, 1 << 20).data
@@ -41,11 +41,11 @@ def test_offsets_and_epochs_are_placed_in_the_batch(lab: Any) -> None:
     assert (log.log_end_offset, log.high_watermark, log.last_stable_offset) == (6, 6, 6)
 
 
-def test_reads(lab: Any) -> None:
-    log = lab.open()
+def test_reads(harness: Any) -> None:
+    log = harness.open()
     for _ in range(10):
-        lab.append(log, lab.batch(3))
-    one = len(lab.batch(3))
+        harness.append(log, harness.batch(3))
+    one = len(harness.batch(3))
     assert offsets(log.read(4, 1 << 20).data)[0] == (3, 5), "an offset within a batch returns the whole batch"
     assert offsets(log.read(0, 2 * one).data) == [(0, 2), (3, 5)]
     assert offsets(log.read(0, 2 * one + one - 1).data) == [(0, 2), (3, 5)]
@@ -65,24 +65,24 @@ def test_reads(lab: Any) -> None:
         assert caught.value.code == errors.OFFSET_OUT_OF_RANGE
 
 
-def test_the_high_watermark_bounds_reads(lab: Any) -> None:
-    log = lab.open()
-    log.append_as_leader(lab.batch(3), 0, now_ms=lab.clock.time_ms())
-    log.append_as_leader(lab.batch(3), 0, now_ms=lab.clock.time_ms())
+def test_the_high_watermark_bounds_reads(harness: Any) -> None:
+    log = harness.open()
+    log.append_as_leader(harness.batch(3), 0, now_ms=harness.clock.time_ms())
+    log.append_as_leader(harness.batch(3), 0, now_ms=harness.clock.time_ms())
     assert log.high_watermark == 0 and log.read(0, 1000).data == b""
     assert log.update_high_watermark(3) and not log.update_high_watermark(3) and not log.update_high_watermark(2)
     assert offsets(log.read(0, 1000).data) == [(0, 2)]
     assert log.update_high_watermark(99) and log.high_watermark == 6
 
 
-def test_duplicates_get_the_first_offsets(lab: Any) -> None:
-    log = lab.open()
+def test_duplicates_get_the_first_offsets(harness: Any) -> None:
+    log = harness.open()
 
     def send(sequence: int) -> Any:
-        return lab.append(log, lab.batch(2, producer_id=9, producer_epoch=0, base_sequence=sequence))
+        return harness.append(log, harness.batch(2, producer_id=9, producer_epoch=0, base_sequence=sequence))
 
     assert send(0).base_offset == 0
-    lab.append(log)
+    harness.append(log)
     assert send(2).base_offset == 3
     again = send(0)
     assert (again.base_offset, again.last_offset, again.is_duplicate) == (0, 1, True)
@@ -100,16 +100,16 @@ def test_duplicates_get_the_first_offsets(lab: Any) -> None:
     reads=st.lists(st.tuples(st.integers(0, 500), st.integers(0, 6000), st.integers(0, 500)), max_size=40),
 )
 def test_any_read_gives_the_right_batches(sizes: Any, segment_bytes: int, interval: int, reads: Any) -> None:
-    from tests.log.conftest import Lab
+    from tests.log.conftest import LogHarness
 
-    lab = Lab()
-    log = lab.open({"internal.segment.bytes": segment_bytes, "index.interval.bytes": interval})
+    harness = LogHarness()
+    log = harness.open({"internal.segment.bytes": segment_bytes, "index.interval.bytes": interval})
     ends: list[tuple[int, int, int]] = []
     for count, size in sizes:
-        batch = lab.batch(count, size=size)
+        batch = harness.batch(count, size=size)
         if len(batch) > segment_bytes:
             continue
-        appended = lab.append(log, batch)
+        appended = harness.append(log, batch)
         ends.append((appended.base_offset, appended.last_offset, len(batch)))
     bases = [segment.base_offset for segment in log.segments]
     for offset, max_bytes, max_offset in reads:
@@ -128,13 +128,13 @@ def test_any_read_gives_the_right_batches(sizes: Any, segment_bytes: int, interv
         assert got == expected
 
 
-def test_large_batches_are_readable_once_written(lab: Any) -> None:
-    lab.writer = writer = DeferredIo()
-    log = lab.open()
-    large = lab.batch(1, size=300_000)
-    first = log.append_as_leader(large, 0, now_ms=lab.clock.time_ms())
-    small = lab.batch(1)
-    second = log.append_as_leader(small, 0, now_ms=lab.clock.time_ms())
+def test_large_batches_are_readable_once_written(harness: Any) -> None:
+    harness.writer = writer = DeferredIo()
+    log = harness.open()
+    large = harness.batch(1, size=300_000)
+    first = log.append_as_leader(large, 0, now_ms=harness.clock.time_ms())
+    small = harness.batch(1)
+    second = log.append_as_leader(small, 0, now_ms=harness.clock.time_ms())
     small[:] = bytes(len(small))  # the caller may reuse a small buffer
     assert (first.base_offset, second.base_offset, log.next_offset, log.log_end_offset) == (0, 1, 2, 0)
     assert first.written is not None and second.written is not None
@@ -147,31 +147,31 @@ def test_large_batches_are_readable_once_written(lab: Any) -> None:
     assert done == ["first"] and log.log_end_offset == 1
     log.advance_high_watermark()
     assert offsets(log.read(0, 1 << 20).data) == [(0, 0)]
-    third = log.append_as_leader(lab.batch(1), 0, now_ms=lab.clock.time_ms())
+    third = log.append_as_leader(harness.batch(1), 0, now_ms=harness.clock.time_ms())
     assert third.written is not None, "writes keep their order"
     writer.run_all()
     assert done == ["first", "second"]
     log.advance_high_watermark()
     assert offsets(log.read(0, 1 << 20).data) == [(0, 0), (1, 1), (2, 2)]
-    assert lab.append(log).written is None
+    assert harness.append(log).written is None
 
 
-def test_a_duplicate_of_a_pending_write_waits_for_it(lab: Any) -> None:
-    lab.writer = writer = DeferredIo()
-    log = lab.open()
+def test_a_duplicate_of_a_pending_write_waits_for_it(harness: Any) -> None:
+    harness.writer = writer = DeferredIo()
+    log = harness.open()
     fields = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0, "size": 300_000}
-    log.append_as_leader(lab.batch(1, **fields), 0, now_ms=lab.clock.time_ms())
-    again = log.append_as_leader(lab.batch(1, **fields), 0, now_ms=lab.clock.time_ms())
+    log.append_as_leader(harness.batch(1, **fields), 0, now_ms=harness.clock.time_ms())
+    again = log.append_as_leader(harness.batch(1, **fields), 0, now_ms=harness.clock.time_ms())
     assert again.is_duplicate and again.written is not None and not again.written.is_resolved
     writer.run_all()
     assert again.written.is_resolved
 
 
-def test_a_roll_with_pending_writes(lab: Any) -> None:
-    lab.writer = writer = DeferredIo()
-    log = lab.open({"internal.segment.bytes": 400_000})
+def test_a_roll_with_pending_writes(harness: Any) -> None:
+    harness.writer = writer = DeferredIo()
+    log = harness.open({"internal.segment.bytes": 400_000})
     for _ in range(4):
-        log.append_as_leader(lab.batch(1, size=300_000), 0, now_ms=lab.clock.time_ms())
+        log.append_as_leader(harness.batch(1, size=300_000), 0, now_ms=harness.clock.time_ms())
     assert len(log.segments) == 4
     writer.run_one()
     log.advance_high_watermark()
@@ -182,12 +182,12 @@ def test_a_roll_with_pending_writes(lab: Any) -> None:
     assert log.recovery_point == 3, "the roll has synced the sealed segment"
 
 
-def test_a_failed_write_takes_the_directory_offline(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    lab.writer = writer = DeferredIo()
-    log = lab.open()
-    lab.append(log)
-    written = log.append_as_leader(lab.batch(1, size=300_000), 0, now_ms=lab.clock.time_ms()).written
-    behind = log.append_as_leader(lab.batch(1), 0, now_ms=lab.clock.time_ms()).written
+def test_a_failed_write_takes_the_directory_offline(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    harness.writer = writer = DeferredIo()
+    log = harness.open()
+    harness.append(log)
+    written = log.append_as_leader(harness.batch(1, size=300_000), 0, now_ms=harness.clock.time_ms()).written
+    behind = log.append_as_leader(harness.batch(1), 0, now_ms=harness.clock.time_ms()).written
 
     def fail(self: Any, data: bytes, position: int) -> None:
         raise OSError(28, "No space left on device")
@@ -199,21 +199,21 @@ def test_a_failed_write_takes_the_directory_offline(lab: Any, monkeypatch: pytes
         assert isinstance(completion.error, KafkaError)
         assert completion.error.code == errors.KAFKA_STORAGE_ERROR
     assert log.is_offline and log.log_end_offset == 1
-    for call in (lambda: lab.append(log), lambda: log.read(0, 100)):
+    for call in (lambda: harness.append(log), lambda: log.read(0, 100)):
         with pytest.raises(KafkaError) as caught:
             call()
         assert caught.value.code == errors.KAFKA_STORAGE_ERROR
 
 
-def test_a_failed_small_write(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    log = lab.open()
+def test_a_failed_small_write(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = harness.open()
 
     def fail(self: Any, data: bytes, position: int) -> None:
         raise OSError(5, "Input/output error")
 
     monkeypatch.setattr(type(log.active_segment.file), "pwrite", fail)
     with pytest.raises(KafkaError) as caught:
-        lab.append(log)
+        harness.append(log)
     assert caught.value.code == errors.KAFKA_STORAGE_ERROR
     assert log.log_dir.failure is not None and log.log_end_offset == 0
 
@@ -226,22 +226,22 @@ def marker(producer_id: int, abort: bool, coordinator_epoch: int = 0) -> memoryv
     )
 
 
-def test_transactions(lab: Any) -> None:
-    log = lab.open({"index.interval.bytes": 0})
+def test_transactions(harness: Any) -> None:
+    log = harness.open({"index.interval.bytes": 0})
 
     def send(producer_id: int, sequence: int) -> Any:
         fields = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence, "transactional": True}
-        return lab.append(log, lab.batch(1, **fields))
+        return harness.append(log, harness.batch(1, **fields))
 
     send(1, 0)  # 0
     send(2, 0)  # 1
     assert (log.high_watermark, log.last_stable_offset) == (2, 0)
-    lab.append(log, marker(1, abort=True), origin=COORDINATOR)  # 2
+    harness.append(log, marker(1, abort=True), origin=COORDINATOR)  # 2
     assert (log.high_watermark, log.last_stable_offset) == (3, 1)
     send(1, 1)  # 3
-    lab.append(log, marker(2, abort=False), origin=COORDINATOR)  # 4
+    harness.append(log, marker(2, abort=False), origin=COORDINATOR)  # 4
     assert log.last_stable_offset == 3
-    lab.append(log, marker(1, abort=True), origin=COORDINATOR)  # 5
+    harness.append(log, marker(1, abort=True), origin=COORDINATOR)  # 5
     assert log.last_stable_offset == log.high_watermark == 6
     assert log.active_segment.txn_index.entries == [AbortedTxn(1, 0, 2, 1), AbortedTxn(1, 3, 5, 6)]
     assert log.read(0, 1 << 20, aborted=True).aborted == [AbortedTxn(1, 0, 2, 1), AbortedTxn(1, 3, 5, 6)]
@@ -250,24 +250,24 @@ def test_transactions(lab: Any) -> None:
     assert log.read(0, 1 << 20).aborted is None
 
 
-def test_a_zombie_coordinator_is_fenced(lab: Any) -> None:
-    log = lab.open()
-    lab.append(log, marker(1, abort=False, coordinator_epoch=5), origin=COORDINATOR)
+def test_a_zombie_coordinator_is_fenced(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log, marker(1, abort=False, coordinator_epoch=5), origin=COORDINATOR)
     with pytest.raises(KafkaError) as caught:
-        lab.append(log, marker(1, abort=True, coordinator_epoch=4), origin=COORDINATOR)
+        harness.append(log, marker(1, abort=True, coordinator_epoch=4), origin=COORDINATOR)
     assert caught.value.code == errors.TRANSACTION_COORDINATOR_FENCED and log.log_end_offset == 1
 
 
-def test_a_follower_has_the_same_log(lab: Any) -> None:
-    from tests.log.conftest import Lab
+def test_a_follower_has_the_same_log(harness: Any) -> None:
+    from tests.log.conftest import LogHarness
 
-    leader = lab.open()
-    other = Lab()
+    leader = harness.open()
+    other = LogHarness()
     follower = other.open({"internal.segment.bytes": 300})
     fields = {"producer_id": 1, "producer_epoch": 0, "transactional": True}
-    lab.append(leader, lab.batch(2, base_sequence=0, **fields), epoch=1)
-    lab.append(leader, lab.batch(2, base_sequence=2, **fields), epoch=3)
-    lab.append(leader, marker(1, abort=True), epoch=3, origin=COORDINATOR)
+    harness.append(leader, harness.batch(2, base_sequence=0, **fields), epoch=1)
+    harness.append(leader, harness.batch(2, base_sequence=2, **fields), epoch=3)
+    harness.append(leader, marker(1, abort=True), epoch=3, origin=COORDINATOR)
     data = bytes(leader.read(0, 1 << 20).data)
     appended = follower.append_as_follower(data + data[:50])
     assert appended is not None and (appended.base_offset, appended.last_offset) == (0, 4)
@@ -282,12 +282,12 @@ def test_a_follower_has_the_same_log(lab: Any) -> None:
     bad = bytearray(data)
     bad[-1] ^= 1
     with pytest.raises(KafkaError) as caught:
-        Lab().open().append_as_follower(bytes(bad))
+        LogHarness().open().append_as_follower(bytes(bad))
     assert caught.value.code == errors.CORRUPT_MESSAGE
 
 
-def test_a_follower_accepts_gaps_from_compaction(lab: Any) -> None:
-    log = lab.open()
+def test_a_follower_accepts_gaps_from_compaction(harness: Any) -> None:
+    log = harness.open()
     log.append_as_follower(
         build_batch([Record(3, 0, b"a", b"b"), Record(7, 0, b"c", b"d")], base_offset=2, last_offset=9)
     )
@@ -299,32 +299,32 @@ def test_a_follower_accepts_gaps_from_compaction(lab: Any) -> None:
 
 
 @pytest.mark.settings("max.message.bytes", of="topic")
-def test_live_change_of_the_configuration(lab: Any) -> None:
-    log = lab.open()
-    lab.append(log, lab.batch(size=1000))
+def test_live_change_of_the_configuration(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log, harness.batch(size=1000))
     log.configure(LogConfig({"max.message.bytes": "500"}))
     with pytest.raises(KafkaError) as caught:
-        lab.append(log, lab.batch(size=1000))
+        harness.append(log, harness.batch(size=1000))
     assert caught.value.code == errors.MESSAGE_TOO_LARGE
 
 
-def test_end_offset_for_epoch(lab: Any) -> None:
-    log = lab.open()
+def test_end_offset_for_epoch(harness: Any) -> None:
+    log = harness.open()
     for epoch, count in ((2, 3), (2, 1), (5, 4), (9, 1)):
-        lab.append(log, lab.batch(count), epoch)
+        harness.append(log, harness.batch(count), epoch)
     assert [log.end_offset_for_epoch(e) for e in (0, 1, 2, 3, 4, 5, 8, 9, 10, -1)] == [
         (0, 0), (1, 0), (2, 4), (2, 4), (2, 4), (5, 8), (5, 8), (9, 9), (-1, -1), (-1, -1),
     ]  # fmt: skip
 
 
-def test_a_log_is_freed_without_a_garbage_collection(lab: Any) -> None:
+def test_a_log_is_freed_without_a_garbage_collection(harness: Any) -> None:
     """The broker seldom runs a full one, and until then a deleted log would keep its mapped files."""
-    log = lab.open()
+    log = harness.open()
     gc.disable()
     try:
-        lab.append(log)
+        harness.append(log)
         log.roll()
-        lab.append(log)
+        harness.append(log)
         log.read(0, 1 << 20)
         log.truncate_to(1)
         segments = [weakref.ref(segment) for segment in log.segments]

@@ -43,50 +43,50 @@ def read_whole(log: Any) -> ProducerState:
     return producers
 
 
-def write(lab: Any, log: Any, batches: int) -> None:
+def write(harness: Any, log: Any, batches: int) -> None:
     """Batches of plain producers, mixed with transactions of several batches."""
     entropy = random.Random(7)
     sequences = dict.fromkeys([*range(PRODUCERS), TRANSACTIONAL], 0)
     for number in range(batches):
         if number % 25 == 24:
-            end(lab, log, TRANSACTIONAL, CONTROL_ABORT if number % 2 else CONTROL_COMMIT)
+            end(harness, log, TRANSACTIONAL, CONTROL_ABORT if number % 2 else CONTROL_COMMIT)
             continue
         producer_id = TRANSACTIONAL if number % 5 == 0 else entropy.randrange(PRODUCERS)
-        batch = lab.batch(
+        batch = harness.batch(
             producer_id=producer_id,
             producer_epoch=0,
             base_sequence=sequences[producer_id],
             transactional=producer_id == TRANSACTIONAL,
         )
         sequences[producer_id] += 1
-        lab.append(log, batch)
-        lab.clock.advance(1)
+        harness.append(log, batch)
+        harness.clock.advance(1)
 
 
 @pytest.mark.parametrize("cuts", [[299], [290, 261, 260], [150], [3], [288, 40, 1]])
-def test_the_state_is_that_of_the_whole_log(lab: Any, cuts: list[int]) -> None:
-    log = lab.open()
-    write(lab, log, 300)
+def test_the_state_is_that_of_the_whole_log(harness: Any, cuts: list[int]) -> None:
+    log = harness.open()
+    write(harness, log, 300)
     for cut in cuts:
         log.truncate_to(cut)
         assert log.log_end_offset == cut
         assert state(log.producers) == state(read_whole(log))
-    assert lab.append(log).base_offset == cuts[-1]
+    assert harness.append(log).base_offset == cuts[-1]
 
 
-def test_nothing_is_read_for_the_last_batches(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_read_for_the_last_batches(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     taken: list[Any] = []
     take_batch = producer_replay.take_batch
     monkeypatch.setattr(producer_replay, "take_batch", lambda *one: taken.append(one) or take_batch(*one))
-    log = lab.open()
-    write(lab, log, 300)
+    log = harness.open()
+    write(harness, log, 300)
     log.truncate_to(295)
     assert taken == []
 
 
-def test_a_recovered_log_has_the_same_steps(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    write(lab, lab.open(), 300)
-    log = lab.open(recovery_point=0)
+def test_a_recovered_log_has_the_same_steps(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(harness, harness.open(), 300)
+    log = harness.open(recovery_point=0)
     taken: list[Any] = []
     take_batch = producer_replay.take_batch
     monkeypatch.setattr(producer_replay, "take_batch", lambda *one: taken.append(one) or take_batch(*one))
@@ -95,39 +95,39 @@ def test_a_recovered_log_has_the_same_steps(lab: Any, monkeypatch: pytest.Monkey
     assert state(log.producers) == state(read_whole(log))
 
 
-def test_steps_of_removed_records_are_not_used(lab: Any) -> None:
-    log = lab.open()
-    write(lab, log, 60)
+def test_steps_of_removed_records_are_not_used(harness: Any) -> None:
+    log = harness.open()
+    write(harness, log, 60)
     log.truncate_fully(20)
     assert log.producers.producers == {}
     for number in range(30):
-        lab.append(log, lab.batch(producer_id=77, producer_epoch=0, base_sequence=number))
+        harness.append(log, harness.batch(producer_id=77, producer_epoch=0, base_sequence=number))
     log.truncate_to(45)
     assert list(log.producers.producers) == [77]
     assert log.producers.producers[77].last_sequence == 24
 
 
-def test_expired_producers_are_not_restored(lab: Any) -> None:
-    log = lab.open()
+def test_expired_producers_are_not_restored(harness: Any) -> None:
+    log = harness.open()
     expiration_ms = log.log_dir.producer_id_expiration_ms
     for number, wait_ms in enumerate((0, expiration_ms - 1)):
-        lab.clock.advance(wait_ms)
+        harness.clock.advance(wait_ms)
         for producer_id in (5, 6):
-            lab.append(log, lab.batch(producer_id=producer_id, producer_epoch=0, base_sequence=number))
-    lab.clock.advance(1)
+            harness.append(log, harness.batch(producer_id=producer_id, producer_epoch=0, base_sequence=number))
+    harness.clock.advance(1)
     log.truncate_to(3)
     assert list(log.producers.producers) == [5]
 
 
-def test_a_transaction_with_an_unreplicated_marker_limits_reads(lab: Any) -> None:
-    log = lab.open()
-    lab.append(log, lab.batch(producer_id=TRANSACTIONAL, producer_epoch=0, base_sequence=0, transactional=True))
-    row = Record(0, lab.clock.time_ms(), control_key(CONTROL_COMMIT), struct.pack(">hi", 0, 0))
+def test_a_transaction_with_an_unreplicated_marker_limits_reads(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log, harness.batch(producer_id=TRANSACTIONAL, producer_epoch=0, base_sequence=0, transactional=True))
+    row = Record(0, harness.clock.time_ms(), control_key(CONTROL_COMMIT), struct.pack(">hi", 0, 0))
     marker = build_batch([row], producer_id=TRANSACTIONAL, producer_epoch=0, transactional=True, control=True)
-    now_ms = lab.clock.time_ms()
+    now_ms = harness.clock.time_ms()
     log.append_as_leader(memoryview(bytearray(marker)), 0, now_ms=now_ms, origin=COORDINATOR)
     for number in range(25):
-        log.append_as_leader(lab.batch(producer_id=1, producer_epoch=0, base_sequence=number), 0, now_ms=now_ms)
+        log.append_as_leader(harness.batch(producer_id=1, producer_epoch=0, base_sequence=number), 0, now_ms=now_ms)
     log.truncate_to(25)
     assert log.producers.first_unstable_offset == 0
     assert log.last_stable_offset == 0
@@ -135,20 +135,20 @@ def test_a_transaction_with_an_unreplicated_marker_limits_reads(lab: Any) -> Non
     assert log.last_stable_offset == 25
 
 
-def test_the_number_of_steps_is_bounded(lab: Any) -> None:
+def test_the_number_of_steps_is_bounded(harness: Any) -> None:
     """One state, however many producers there are, and the steps that a truncation may undo."""
-    log = lab.open()
+    log = harness.open()
 
     def leads_back(count: int) -> bool:
         """Whether the steps of the last `count` batches are kept, each of one record."""
         return log.producers.go_back(log.next_offset - count, 0)
 
     for number in range(3000):
-        log.append_as_leader(lab.batch(producer_id=number, producer_epoch=0, base_sequence=0), 0, now_ms=1 << 41)
+        log.append_as_leader(harness.batch(producer_id=number, producer_epoch=0, base_sequence=0), 0, now_ms=1 << 41)
     assert not leads_back(2 * producer_state.STEPS_KEPT + 1), "the high watermark does not advance"
     log.advance_high_watermark()
     for number in range(3000):
-        lab.append(log, lab.batch(producer_id=number, producer_epoch=0, base_sequence=1))
+        harness.append(log, harness.batch(producer_id=number, producer_epoch=0, base_sequence=1))
         assert not leads_back(2 * producer_state.STEPS_KEPT + 1)
     assert not leads_back(65)
 
@@ -165,15 +165,15 @@ def test_the_garbage_collector_visits_producers_and_not_their_batches() -> None:
     assert not any(gc.is_tracked(entry.rows) for entry in entries)
 
 
-def test_a_snapshot_has_the_state_at_its_roll(lab: Any) -> None:
+def test_a_snapshot_has_the_state_at_its_roll(harness: Any) -> None:
     """It is written later, on another thread, while appends continue."""
-    lab.flusher = flusher = DeferredIo()
-    log = lab.open()
+    harness.flusher = flusher = DeferredIo()
+    log = harness.open()
     for number in range(5):
-        lab.append(log, lab.batch(producer_id=number, producer_epoch=0, base_sequence=0))
+        harness.append(log, harness.batch(producer_id=number, producer_epoch=0, base_sequence=0))
     log.roll()
     expected = producer_snapshot.encode(log.producers.producers.values())
     for number in range(7):
-        lab.append(log, lab.batch(producer_id=number, producer_epoch=1, base_sequence=0))
+        harness.append(log, harness.batch(producer_id=number, producer_epoch=1, base_sequence=0))
     flusher.run_all()
-    assert lab.disk.read(log.segments[1].path_of(".snapshot")) == expected
+    assert harness.disk.read(log.segments[1].path_of(".snapshot")) == expected

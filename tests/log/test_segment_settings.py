@@ -11,62 +11,62 @@ from tests.deferred_io import DeferredIo
 
 
 @pytest.mark.settings("index.interval.bytes", "segment.index.bytes", of="topic")
-def test_index_settings_are_those_at_the_begin_of_a_segment(lab: Any) -> None:
-    log = lab.open()
-    lab.append(log)
+def test_index_settings_are_those_at_the_begin_of_a_segment(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log)
     log.configure(LogConfig({"index.interval.bytes": 0, "segment.index.bytes": 800}))
     for _ in range(5):
-        lab.append(log)
+        harness.append(log)
     assert len(log.active_segment.offset_index) == 0
     log.roll()
     for _ in range(5):
-        lab.append(log)
+        harness.append(log)
     assert len(log.active_segment.offset_index) == 4
     log.configure(LogConfig())
     for _ in range(5):
-        lab.append(log)
+        harness.append(log)
     assert len(log.active_segment.offset_index) == 9
 
 
 @pytest.mark.settings("preallocate", of="topic")
-def test_space_is_preallocated_for_every_new_segment_and_given_back_when_it_is_sealed(lab: Any) -> None:
-    log = lab.open({"preallocate": "true", "segment.bytes": 5000})
+def test_space_is_preallocated_for_every_new_segment_and_given_back_when_it_is_sealed(harness: Any) -> None:
+    log = harness.open({"preallocate": "true", "segment.bytes": 5000})
     first = log.active_segment.path
-    assert lab.disk.size(first) == 5000
-    lab.append(log)
-    assert lab.disk.size(first) == 5000
+    assert harness.disk.size(first) == 5000
+    harness.append(log)
+    assert harness.disk.size(first) == 5000
     used = log.active_segment.size
     second = log.roll().path
-    assert (lab.disk.size(first), lab.disk.size(second)) == (used, 5000)
+    assert (harness.disk.size(first), harness.disk.size(second)) == (used, 5000)
     log.truncate_fully(7)
     third = log.active_segment.path
-    assert lab.disk.size(third) == 5000
-    lab.append(log)
+    assert harness.disk.size(third) == 5000
+    harness.append(log)
     log.close()
-    assert lab.disk.size(third) == used
-    assert lab.open(is_clean=True, log_start_offset=7).log_end_offset == 8
+    assert harness.disk.size(third) == used
+    assert harness.open(is_clean=True, log_start_offset=7).log_end_offset == 8
 
 
-def test_a_power_cut_undoes_the_trim_of_a_synced_segment(lab: Any) -> None:
+def test_a_power_cut_undoes_the_trim_of_a_synced_segment(harness: Any) -> None:
     """The recovery point was the end of the log at its roll, so the sealed segment is not read again."""
     config = {"preallocate": "true", "segment.bytes": 5000}
-    log = lab.open(config)
-    lab.append(log, lab.batch(2))
+    log = harness.open(config)
+    harness.append(log, harness.batch(2))
     sealed = log.active_segment
     used = sealed.size
     log.roll()
-    lab.disk.open(sealed.path).truncate(5000)
-    again = lab.open(config, recovery_point=2)
-    assert lab.disk.size(sealed.path) == used
+    harness.disk.open(sealed.path).truncate(5000)
+    again = harness.open(config, recovery_point=2)
+    assert harness.disk.size(sealed.path) == used
     assert [segment.size for segment in again.segments] == [used, 0]
     assert again.log_end_offset == 2
 
 
 @pytest.mark.settings("segment.bytes", of="topic")
-def test_deleted_records_never_take_the_active_segment_along(lab: Any) -> None:
-    log = lab.open({"segment.bytes": 300})
+def test_deleted_records_never_take_the_active_segment_along(harness: Any) -> None:
+    log = harness.open({"segment.bytes": 300})
     for _ in range(5):
-        lab.append(log, lab.batch(2, size=60))
+        harness.append(log, harness.batch(2, size=60))
     assert len(log.segments) == 5
     assert log.delete_records(-1) == 10
     assert log.delete_old_segments(0) == 4
@@ -77,33 +77,33 @@ def test_deleted_records_never_take_the_active_segment_along(lab: Any) -> None:
     assert [segment.base_offset for segment in log.segments] == [10]
 
 
-def test_a_segment_that_is_deleted_before_its_indexes_are_written_leaves_none(lab: Any) -> None:
-    lab.flusher = DeferredIo()
-    log = lab.open({"segment.bytes": 300, "retention.bytes": 0, "index.interval.bytes": 0})
+def test_a_segment_that_is_deleted_before_its_indexes_are_written_leaves_none(harness: Any) -> None:
+    harness.flusher = DeferredIo()
+    log = harness.open({"segment.bytes": 300, "retention.bytes": 0, "index.interval.bytes": 0})
     for _ in range(4):
-        lab.append(log, lab.batch(2, size=60))
+        harness.append(log, harness.batch(2, size=60))
     log.roll()
     log.flushing.name_synced(log.next_offset)  # otherwise the deletion waits for the jobs that write the indexes
     assert log.delete_old_segments(0) == 4
-    lab.flusher.run_all()
-    names = lab.disk.list_directory(log.directory)
+    harness.flusher.run_all()
+    names = harness.disk.list_directory(log.directory)
     assert [name for name in names if name.endswith((".index", ".timeindex"))] == []
     assert len([name for name in names if name.endswith(".log.deleted")]) == 4
 
 
-def test_an_index_may_go_while_its_segment_is_deleted(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_index_may_go_while_its_segment_is_deleted(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """The flusher removes the index again if its segment was deleted."""
-    rename = lab.disk.rename
+    rename = harness.disk.rename
 
     def rename_late(source: str, target: str, *, wait: bool = True) -> None:
         if source.endswith(".index"):
-            lab.disk.remove(source)
+            harness.disk.remove(source)
         rename(source, target)
 
-    log = lab.open({"segment.bytes": 300, "retention.bytes": 0, "index.interval.bytes": 0})
+    log = harness.open({"segment.bytes": 300, "retention.bytes": 0, "index.interval.bytes": 0})
     for _ in range(4):
-        lab.append(log, lab.batch(2, size=60))
-    monkeypatch.setattr(lab.disk, "rename", rename_late)
+        harness.append(log, harness.batch(2, size=60))
+    monkeypatch.setattr(harness.disk, "rename", rename_late)
     assert log.delete_old_segments(0) == 4
     assert log.log_dir.failure is None
 

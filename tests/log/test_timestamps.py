@@ -11,7 +11,7 @@ from klamm.kproto import records
 from klamm.kproto.records import Record, build_batch
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import timestamps
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 CONFIG = {
     "internal.segment.bytes": 1500,
@@ -30,16 +30,16 @@ CONFIG = {
     reopen=st.booleans(),
 )
 def test_search(batches: Any, wanted: list[int], start: int, reopen: bool) -> None:
-    lab = Lab()
-    log = lab.open(CONFIG)
+    harness = LogHarness()
+    log = harness.open(CONFIG)
     rows: list[tuple[int, int, int]] = []
     for times, codec in batches:
         built = build_batch([Record(n, t, b"k", b"v" * 20) for n, t in enumerate(times)], compression=codec)
-        appended = lab.append(log, memoryview(bytearray(built)), epoch=codec)
+        appended = harness.append(log, memoryview(bytearray(built)), epoch=codec)
         rows += [(t, appended.base_offset + n, codec) for n, t in enumerate(times)]
     if reopen:
         log.close()
-        log = lab.open(CONFIG, is_clean=True, high_watermark=log.high_watermark)
+        log = harness.open(CONFIG, is_clean=True, high_watermark=log.high_watermark)
     log.delete_records(min(start, log.high_watermark))
     rows = [row for row in rows if row[1] >= log.log_start_offset]
     for timestamp in wanted:
@@ -50,27 +50,27 @@ def test_search(batches: Any, wanted: list[int], start: int, reopen: bool) -> No
         assert timestamps.max_timestamp(log) == next(row for row in rows if row[0] == highest)
 
 
-def test_without_records_or_timestamps(lab: Any) -> None:
-    log = lab.open()
+def test_without_records_or_timestamps(harness: Any) -> None:
+    log = harness.open()
     assert timestamps.offset_for_timestamp(log, 0) is None and timestamps.max_timestamp(log) is None
-    lab.append(log, lab.batch(timestamp=records.NO_TIMESTAMP))
+    harness.append(log, harness.batch(timestamp=records.NO_TIMESTAMP))
     assert timestamps.offset_for_timestamp(log, 0) is None and timestamps.max_timestamp(log) is None
 
 
-def test_the_largest_timestamp_may_be_of_a_deleted_record(lab: Any) -> None:
-    log = lab.open()
+def test_the_largest_timestamp_may_be_of_a_deleted_record(harness: Any) -> None:
+    log = harness.open()
     for timestamp in (1, 9, 2, 3):
-        lab.append(log, lab.batch(timestamp=timestamp))
+        harness.append(log, harness.batch(timestamp=timestamp))
     log.delete_records(2)
     assert timestamps.max_timestamp(log) == (9, 1, 0)
     assert timestamps.offset_for_timestamp(log, 1) == (2, 2, 0)
 
 
-def test_log_append_time(lab: Any) -> None:
-    log = lab.open({"message.timestamp.type": "LogAppendTime"})
-    lab.append(log, lab.batch(3, timestamp=5))
-    first = lab.clock.time_ms()
-    lab.clock.advance(100)
-    lab.append(log, lab.batch(3, timestamp=5))
+def test_log_append_time(harness: Any) -> None:
+    log = harness.open({"message.timestamp.type": "LogAppendTime"})
+    harness.append(log, harness.batch(3, timestamp=5))
+    first = harness.clock.time_ms()
+    harness.clock.advance(100)
+    harness.append(log, harness.batch(3, timestamp=5))
     assert timestamps.offset_for_timestamp(log, first + 1) == (first + 100, 3, 0)
     assert timestamps.max_timestamp(log) == (first + 100, 3, 0)

@@ -30,171 +30,171 @@ ID, OTHER_ID = b"1" * 16, b"2" * 16
 
 
 @pytest.fixture
-def lab(lab):
-    lab.disk = FaultyDisk()
-    lab.disk.keeps_open_names = True
-    return lab
+def harness(harness):
+    harness.disk = FaultyDisk()
+    harness.disk.keeps_open_names = True
+    return harness
 
 
-def with_segments(lab, dirs, count=3, **config):
+def with_segments(harness, dirs, count=3, **config):
     log = dirs.create("t", 0, ID, LogConfig({"file.delete.delay.ms": 0, **config}))
     for _ in range(count):
-        lab.append(log)
+        harness.append(log)
         log.roll()
     return log
 
 
-def partitions(lab, path="/data"):
-    return [name for name in lab.disk.list_directory(path) if name.startswith("t-")]
+def partitions(harness, path="/data"):
+    return [name for name in harness.disk.list_directory(path) if name.startswith("t-")]
 
 
 @pytest.mark.parametrize("suffix", [".log", ".index", ".timeindex", ".snapshot"])
-def test_retention_stops_at_a_segment_in_use_and_goes_on_later(lab, suffix):
-    dirs = lab.started()
-    log = with_segments(lab, dirs, **{"retention.bytes": 0})
-    files = [name for name in lab.disk.list_directory("/data/t-0") if name.startswith("00000000000000000001")]
-    held = lab.disk.open(SECOND + suffix)
+def test_retention_stops_at_a_segment_in_use_and_goes_on_later(harness, suffix):
+    dirs = harness.started()
+    log = with_segments(harness, dirs, **{"retention.bytes": 0})
+    files = [name for name in harness.disk.list_directory("/data/t-0") if name.startswith("00000000000000000001")]
+    held = harness.disk.open(SECOND + suffix)
     assert [log.delete_old_segments(0) for _ in range(2)] == [1, 0]
     assert log.log_start_offset == 1 and log.read(1, 1000).data
-    assert set(files) <= set(lab.disk.list_directory("/data/t-0"))
+    assert set(files) <= set(harness.disk.list_directory("/data/t-0"))
     held.close()
     assert log.delete_old_segments(0) == 2 and log.log_start_offset == 3 and dirs.online
 
 
-def test_a_deleted_file_in_use_is_removed_later(lab):
-    dirs = lab.started()
-    log = with_segments(lab, dirs, **{"retention.bytes": 0})
+def test_a_deleted_file_in_use_is_removed_later(harness):
+    dirs = harness.started()
+    log = with_segments(harness, dirs, **{"retention.bytes": 0})
     log.delete_old_segments(0)
-    held = lab.disk.open(FIRST + ".log.deleted")
-    lab.clock.advance(20_000)
-    assert [name for name in lab.disk.list_directory("/data/t-0") if "deleted" in name] == [held.path[10:]]
+    held = harness.disk.open(FIRST + ".log.deleted")
+    harness.clock.advance(20_000)
+    assert [name for name in harness.disk.list_directory("/data/t-0") if "deleted" in name] == [held.path[10:]]
     held.close()
-    lab.clock.advance(5000)
-    assert not lab.disk.exists(held.path)
+    harness.clock.advance(5000)
+    assert not harness.disk.exists(held.path)
 
 
-def test_a_partition_in_use_is_deleted_later_and_its_name_waits(lab, caplog):
-    dirs = lab.started()
-    with_segments(lab, dirs)
-    held = lab.disk.open(FIRST + ".log")
+def test_a_partition_in_use_is_deleted_later_and_its_name_waits(harness, caplog):
+    dirs = harness.started()
+    with_segments(harness, dirs)
+    held = harness.disk.open(FIRST + ".log")
     dirs.delete("t", 0)
-    lab.clock.advance(10 * RETRY_MS)
-    assert dirs.get("t", 0) is None and partitions(lab) == ["t-0"]
+    harness.clock.advance(10 * RETRY_MS)
+    assert dirs.get("t", 0) is None and partitions(harness) == ["t-0"]
     assert caplog.text.count("cannot rename or remove /data/t-0 ") == 1
     with pytest.raises(FileInUse):
         dirs.create("t", 0, OTHER_ID, LogConfig())
     dirs.create("u", 0, OTHER_ID, LogConfig())
     held.close()
-    lab.clock.advance(RETRY_MS + 1)
-    assert partitions(lab) == []
+    harness.clock.advance(RETRY_MS + 1)
+    assert partitions(harness) == []
     assert dirs.create("t", 0, OTHER_ID, LogConfig()).log_end_offset == 0
 
 
-def test_a_start_sets_a_partition_in_use_aside_later(lab):
-    dirs = lab.started()
-    with_segments(lab, dirs)
+def test_a_start_sets_a_partition_in_use_aside_later(harness):
+    dirs = harness.started()
+    with_segments(harness, dirs)
     dirs.close()
-    held = lab.disk.open(FIRST + ".log")
-    dirs = lab.started(assigned_directory=lambda *_: None)
-    assert dirs.online and partitions(lab) == ["t-0"]
+    held = harness.disk.open(FIRST + ".log")
+    dirs = harness.started(assigned_directory=lambda *_: None)
+    assert dirs.online and partitions(harness) == ["t-0"]
     held.close()
-    lab.clock.advance(RETRY_MS)
-    assert [name[-6:] for name in partitions(lab)] == ["-stray"]
+    harness.clock.advance(RETRY_MS)
+    assert [name[-6:] for name in partitions(harness)] == ["-stray"]
 
 
-def test_leftovers_in_use_do_not_prevent_a_start(lab):
-    dirs = lab.started()
-    with_segments(lab, dirs)
+def test_leftovers_in_use_do_not_prevent_a_start(harness):
+    dirs = harness.started()
+    with_segments(harness, dirs)
     dirs.close()
     for suffix in (".log.deleted", ".log.cleaned", ".snapshot.tmp"):
-        lab.disk.open(FIRST + suffix, create=True)
-    assert lab.started().get("t", 0).log_end_offset == 3
+        harness.disk.open(FIRST + suffix, create=True)
+    assert harness.started().get("t", 0).log_end_offset == 3
 
 
 @pytest.mark.parametrize("name", ["00000000000000000000.log", "00000000000000000002.index"])
-def test_compaction_waits_for_a_segment_in_use(lab, name):
-    cleaning = Cleaning(lab, {"internal.segment.bytes": 10_000})
+def test_compaction_waits_for_a_segment_in_use(harness, name):
+    cleaning = Cleaning(harness, {"internal.segment.bytes": 10_000})
     log = cleaning.log()
     for text in ("ab", "ab", "c"):
         cleaning.write(log, text)
         if log.active_segment.size:
             log.roll()
-    held = lab.disk.open(f"/data/t-0/{name}")
+    held = harness.disk.open(f"/data/t-0/{name}")
     cleaning.pass_over()
     assert keys(log) == "ababc" and cleaning.dirs.online
-    assert not [name for name in lab.disk.list_directory("/data/t-0") if name.endswith((".swap", ".deleted"))]
+    assert not [name for name in harness.disk.list_directory("/data/t-0") if name.endswith((".swap", ".deleted"))]
     held.close()
-    lab.clock.advance(RETRY_MS)
+    harness.clock.advance(RETRY_MS)
     assert keys(log) == "abc"
 
 
-def test_a_truncation_waits_for_a_segment_in_use_and_appends_wait_for_it(lab):
-    dirs = lab.started()
-    log = with_segments(lab, dirs)
+def test_a_truncation_waits_for_a_segment_in_use_and_appends_wait_for_it(harness):
+    dirs = harness.started()
+    log = with_segments(harness, dirs)
     batch = bytes(log.read(1, 1).data)
-    held = lab.disk.open(SECOND + ".log")
+    held = harness.disk.open(SECOND + ".log")
     log.truncate_to(1, wait=False)
     appended = log.append_as_follower(batch)
-    lab.clock.advance(10 * RETRY_MS)
+    harness.clock.advance(10 * RETRY_MS)
     assert not appended.written.is_resolved and log.log_end_offset == 1
     held.close()
-    lab.clock.advance(RETRY_MS)
+    harness.clock.advance(RETRY_MS)
     assert appended.written.result() is None and log.log_end_offset == 2
 
 
-def test_a_stop_during_such_a_truncation_is_not_a_clean_one(lab):
-    dirs = lab.started()
-    log = with_segments(lab, dirs)
-    lab.disk.open(SECOND + ".log")
+def test_a_stop_during_such_a_truncation_is_not_a_clean_one(harness):
+    dirs = harness.started()
+    log = with_segments(harness, dirs)
+    harness.disk.open(SECOND + ".log")
     log.truncate_to(1, wait=False)
     dirs.close()
-    assert not lab.disk.exists(f"/data/{CLEAN_SHUTDOWN}")
+    assert not harness.disk.exists(f"/data/{CLEAN_SHUTDOWN}")
 
 
-def test_a_checkpoint_in_use_is_written_the_next_time(lab):
-    dirs = lab.started()
-    with_segments(lab, dirs)
+def test_a_checkpoint_in_use_is_written_the_next_time(harness):
+    dirs = harness.started()
+    with_segments(harness, dirs)
     path = f"/data/{checkpoint.HIGH_WATERMARK}"
-    held = lab.disk.open(path, create=True)
+    held = harness.disk.open(path, create=True)
     dirs.checkpoint_high_watermarks()
     held.close()
     dirs.checkpoint_high_watermarks()
-    assert checkpoint.read_offsets(lab.disk, path) == {("t", 0): 3}
+    assert checkpoint.read_offsets(harness.disk, path) == {("t", 0): 3}
 
 
-def test_a_move_to_another_directory_can_end_later(lab):
-    dirs = lab.started("/data", "/more")
-    log = with_segments(lab, dirs)
+def test_a_move_to_another_directory_can_end_later(harness):
+    dirs = harness.started("/data", "/more")
+    log = with_segments(harness, dirs)
     future = future_log.create(dirs, log, dirs.directories[1])
     future_log.catch_up(log, future, 1000)
-    held = lab.disk.open(future.active_segment.path)
+    held = harness.disk.open(future.active_segment.path)
     with pytest.raises(FileInUse):
         future_log.take_place(dirs, log, future)
-    lab.append(log)
+    harness.append(log)
     held.close()
     future_log.catch_up(log, future, 1000)
-    assert future_log.take_place(dirs, log, future).log_end_offset == 4 and partitions(lab, "/more") == ["t-0"]
+    assert future_log.take_place(dirs, log, future).log_end_offset == 4 and partitions(harness, "/more") == ["t-0"]
 
 
 @pytest.mark.parametrize("number", [errno.EINVAL, errno.ENAMETOOLONG])
-def test_a_name_that_the_file_system_refuses_fails_alone(lab, number):
-    dirs = lab.started()
-    lab.disk.fail("make_directory", number, path="*/aux.*", times=None)
+def test_a_name_that_the_file_system_refuses_fails_alone(harness, number):
+    dirs = harness.started()
+    harness.disk.fail("make_directory", number, path="*/aux.*", times=None)
     with pytest.raises(KafkaError, match="cannot have a directory of that name"):
         dirs.create("aux.events", 0, ID, LogConfig())
     assert dirs.create("t", 0, ID, LogConfig()).log_dir.failure is None
 
 
 @pytest.mark.parametrize("name", ["t-0/00000000000000000000.log", checkpoint.HIGH_WATERMARK])
-async def test_a_topic_is_created_again_when_the_file_is_closed_and_others_do_not_wait(lab, name):
-    async with served_node("metrics", disk=lab.disk) as served:
+async def test_a_topic_is_created_again_when_the_file_is_closed_and_others_do_not_wait(harness, name):
+    async with served_node("metrics", disk=harness.disk) as served:
         await served.create("t")
         await served.produce("t", b"old")
-        held = lab.disk.open(f"{absolute(MEMORY_DIRECTORY)}/{name}", create=True)
+        held = harness.disk.open(f"{absolute(MEMORY_DIRECTORY)}/{name}", create=True)
         await served.ask(DeleteTopicsRequest(topic_names=["t"], timeout_ms=30_000), 4)
         again = asyncio.ensure_future(served.create("t"))
         async with asyncio.timeout(30):
-            while lab.disk.refusals < 3:
+            while harness.disk.refusals < 3:
                 await asyncio.sleep(0.01)
         await served.create("other")
         assert not again.done()

@@ -1,6 +1,6 @@
 """Nodes with a disk in memory, and a clock and entropy under the control of the test.
 
-Tests take the fixture `lab`; its classes are reached through it, because test files cannot import each other.
+Tests take the fixture `harness`; its classes are reached through it, because test files cannot import each other.
 """
 
 from __future__ import annotations
@@ -141,16 +141,18 @@ class TopicRules:
 class Running:
     """A node, and the deltas and images that it has published."""
 
-    def __init__(self, lab: Lab, log_dirs: LogDirs, node: MetadataNode) -> None:
-        self.lab, self.log_dirs, self.node = lab, log_dirs, node
+    def __init__(self, harness: MetadataHarness, log_dirs: LogDirs, node: MetadataNode) -> None:
+        self.harness, self.log_dirs, self.node = harness, log_dirs, node
         self.published: list[tuple[MetadataDelta, MetadataImage]] = []
-        self.controller = ControllerChannel(node, lambda request, _: node.submit(request), lab.channels, "1", 30_000)
+        self.controller = ControllerChannel(
+            node, lambda request, _: node.submit(request), harness.channels, "1", 30_000
+        )
         self.broker = BrokerLifecycle(
             self.controller,
             node,
             log_dirs,
-            lab.clock,
-            lab.entropy,
+            harness.clock,
+            harness.entropy,
             heartbeat_ms=2000,
             session_ms=9000,
             registration_timeout_ms=60_000,
@@ -178,7 +180,7 @@ class Running:
             directory.release()
 
     async def create(self, *topics: CreateTopicsRequest.CreatableTopic, validate_only: bool = False) -> Any:
-        request = self.lab.creation(*topics, validate_only=validate_only)
+        request = self.harness.creation(*topics, validate_only=validate_only)
         return await settled(self.node.submit(request))
 
     def log_bytes(self) -> bytes:
@@ -198,7 +200,7 @@ async def settled(answer: Any) -> Any:
     return await answer.future() if isinstance(answer, Reply) else answer
 
 
-class Lab:
+class MetadataHarness:
     """One disk, clock and entropy. Every `start` starts the same node again."""
 
     path = "/data"
@@ -262,5 +264,5 @@ class Lab:
 
 
 @pytest.fixture
-def lab() -> Lab:
-    return Lab()
+def harness() -> MetadataHarness:
+    return MetadataHarness()

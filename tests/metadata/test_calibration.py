@@ -119,8 +119,8 @@ def test_the_snapshot_of_kafka_storage_format() -> None:
 class Kafka:
     """Replays the recorded requests with klamm."""
 
-    def __init__(self, lab: Any) -> None:
-        self.lab = lab
+    def __init__(self, harness: Any) -> None:
+        self.harness = harness
         self.read_to = 0
         self.node: Any = None
         properties = (DATA / "meta.properties").read_text().splitlines()
@@ -134,9 +134,9 @@ class Kafka:
         script = [] if self.node is not None else [self.directory_id]
         script += [uuid_bytes(i) for i in values(step, "RegisterControllerRecord", "incarnationId")]
         script += [uuid_bytes(i) for i in values(step, "RegisterBrokerRecord", "incarnationId")]
-        self.lab.entropy.script.extend(script)
+        self.harness.entropy.script.extend(script)
         here = endpoint["name"], endpoint["host"], endpoint["port"]
-        self.node = self.lab.make(
+        self.node = self.harness.make(
             settings=MetadataSettings(
                 topic_defaults=TopicDefaults(num_partitions=2),
                 controller_endpoints=(Endpoint(*here),),
@@ -158,8 +158,8 @@ class Kafka:
         request = from_json(cls, step["json"], version, cls.__schema__.is_flexible(version))
         node = self.node.node
         call = node.describe_quorum if step["request"] == "DescribeQuorumRequest" else node.submit
-        self.lab.entropy.script.extend(topic_ids(step))
-        response = await self.lab.settled(call(request))
+        self.harness.entropy.script.extend(topic_ids(step))
+        response = await self.harness.settled(call(request))
         told: dict[str, Any] = to_json(response, version, cls.__schema__.is_flexible(version))
         return told
 
@@ -190,8 +190,8 @@ def comparable(response: dict[str, Any]) -> dict[str, Any]:
     return dict(out)
 
 
-async def test_the_recorded_requests(lab: Any) -> None:
-    kafka = Kafka(lab)
+async def test_the_recorded_requests(harness: Any) -> None:
+    kafka = Kafka(harness)
     done = 0
     for step in STEPS:
         name = step["step"]
@@ -206,7 +206,7 @@ async def test_the_recorded_requests(lab: Any) -> None:
         elif step["request"] == "InitProducerIdRequest":
             # The broker that was asked had no block and fetched one; the request itself is the server's.
             asked = AllocateProducerIdsRequest(broker_id=1, broker_epoch=kafka.node.broker.broker_epoch)
-            block = await lab.settled(kafka.node.node.submit(asked))
+            block = await harness.settled(kafka.node.node.submit(asked))
             assert (block.producer_id_start, block.producer_id_len) == (0, 1000)
         else:
             assert comparable(await kafka.request(step)) == comparable(step["response"]), name

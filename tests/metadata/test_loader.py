@@ -56,8 +56,8 @@ def test_files_at_an_unreadable_level_are_rejected(number: int, name: str) -> No
 
 
 @pytest.mark.parametrize(("number", "name"), UNREADABLE)
-async def test_a_change_to_an_unreadable_level_ends_the_replay(lab: Any, number: int, name: str) -> None:
-    running = await lab.start()
+async def test_a_change_to_an_unreadable_level_ends_the_replay(harness: Any, number: int, name: str) -> None:
+    running = await harness.start()
     log = running.node.log
     loader = MetadataLoader()
     seen: list[int] = []
@@ -70,9 +70,9 @@ async def test_a_change_to_an_unreadable_level_ends_the_replay(lab: Any, number:
     assert seen == [33] and loader.image.metadata_version == 33
 
 
-async def test_the_image_contains_the_records_before_an_open_transaction(lab: Any) -> None:
+async def test_the_image_contains_the_records_before_an_open_transaction(harness: Any) -> None:
     """A follower that becomes the controller continues from this image."""
-    running = await lab.start()
+    running = await harness.start()
     log = running.node.log
     loader = MetadataLoader()
     loader.read(log.log, log.high_watermark)
@@ -89,8 +89,8 @@ async def test_the_image_contains_the_records_before_an_open_transaction(lab: An
     assert loader.image.offset == log.end_offset - 1
 
 
-async def test_files_that_end_within_a_transaction(lab: Any) -> None:
-    running = await lab.start()
+async def test_files_that_end_within_a_transaction(harness: Any) -> None:
+    running = await harness.start()
     log = running.node.log
     before = log.end_offset - 1
     log.append([BeginTransactionRecord(name="one"), topic("first")], 30)

@@ -111,10 +111,10 @@ def test_large_snapshot_is_many_batches() -> None:
     assert list(decode_snapshot(data, "s").records) == rows
 
 
-def test_files_of_snapshots(lab: Any) -> None:
-    lab.disk.make_directory("/m")
+def test_files_of_snapshots(harness: Any) -> None:
+    harness.disk.make_directory("/m")
     for snapshot_id in (OffsetAndEpoch(70, 2), OffsetAndEpoch(0, 0), OffsetAndEpoch(9, 12)):
-        lab.disk.write_atomic(f"/m/{file_name(snapshot_id)}", b"")
-    lab.disk.write_atomic("/m/00000000000000000000.log", b"")
-    lab.disk.write_atomic("/m/00000000000000000070-0000000003.checkpoint.part", b"")
-    assert find_snapshots(lab.disk, "/m") == [(0, 0), (9, 12), (70, 2)]
+        harness.disk.write_atomic(f"/m/{file_name(snapshot_id)}", b"")
+    harness.disk.write_atomic("/m/00000000000000000000.log", b"")
+    harness.disk.write_atomic("/m/00000000000000000070-0000000003.checkpoint.part", b"")
+    assert find_snapshots(harness.disk, "/m") == [(0, 0), (9, 12), (70, 2)]

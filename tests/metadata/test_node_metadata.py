@@ -42,8 +42,8 @@ def replayed(running: Any) -> Any:
     return delta.build(running.image.offset, running.image.epoch)
 
 
-async def test_the_first_start_writes_the_bootstrap_records(lab: Any) -> None:
-    running = await lab.start()
+async def test_the_first_start_writes_the_bootstrap_records(harness: Any) -> None:
+    running = await harness.start()
     assert running.image.features == {
         "metadata.version": 33,
         "eligible.leader.replicas.version": 1,
@@ -59,19 +59,19 @@ async def test_the_first_start_writes_the_bootstrap_records(lab: Any) -> None:
     assert running.broker.broker_epoch == broker.broker_epoch
 
 
-async def test_the_image_equals_a_replay_of_the_log(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a", 3), lab.topic("b", retention_ms="5"))
-    await running.create(lab.topic("c"))
+async def test_the_image_equals_a_replay_of_the_log(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a", 3), harness.topic("b", retention_ms="5"))
+    await running.create(harness.topic("c"))
     assert replayed(running) == running.image
 
 
-async def test_restart_gives_the_same_topics_and_a_leader(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a", 2, retention_ms="5"))
+async def test_restart_gives_the_same_topics_and_a_leader(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a", 2, retention_ms="5"))
     before = running.image
     await running.stop()
-    again = await lab.start()
+    again = await harness.start()
     assert again.image.topics.by_name.keys() == before.topics.by_name.keys()
     assert again.image.topics.by_name["a"].topic_id == before.topics.by_name["a"].topic_id
     assert again.image.configs == before.configs
@@ -80,65 +80,65 @@ async def test_restart_gives_the_same_topics_and_a_leader(lab: Any) -> None:
     assert again.node.log.raft.epoch == 2
 
 
-async def test_the_broker_epoch_proves_a_clean_shutdown(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a"))
+async def test_the_broker_epoch_proves_a_clean_shutdown(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a"))
     await running.stop()
-    again = await lab.start()
+    again = await harness.start()
     # Clean: the replica was an eligible leader, so the election is a clean one.
     assert again.image.topics.by_name["a"].partitions[0].leader_recovery_state == 0
 
 
-async def test_a_kill_is_an_unclean_shutdown(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a"))
+async def test_a_kill_is_an_unclean_shutdown(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a"))
     running.kill()
-    again = await lab.start()
+    again = await harness.start()
     partition = again.image.topics.by_name["a"].partitions[0]
     assert (partition.leader, partition.isr, partition.elr, partition.leader_recovery_state) == (1, (1,), (), 1)
     assert replayed(again) == again.image
 
 
-async def test_a_torn_tail_is_truncated(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a"))
+async def test_a_torn_tail_is_truncated(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a"))
     whole = running.log_bytes()
-    await running.create(lab.topic("b"))
+    await running.create(harness.topic("b"))
     torn = running.log_bytes()[len(whole) :]
     running.kill()
     path = f"{METADATA_DIR}/00000000000000000000.log"
-    file = lab.disk.open(path)
+    file = harness.disk.open(path)
     file.truncate(len(whole) + len(torn) // 2)
     file.close()
-    again = await lab.start()
+    again = await harness.start()
     assert list(again.image.topics.by_name) == ["a"]
     assert again.log_bytes().startswith(whole)
-    assert (await again.create(lab.topic("b"))).topics[0].error_code == errors.NONE
+    assert (await again.create(harness.topic("b"))).topics[0].error_code == errors.NONE
 
 
-async def test_an_unknown_record_prevents_the_start(lab: Any) -> None:
-    running = await lab.start()
+async def test_an_unknown_record_prevents_the_start(harness: Any) -> None:
+    running = await harness.start()
     offset = running.node.log.end_offset
     unknown = records.build_batch([records.Record(0, 1, None, b"\x01\x1e\x00\x00")])
     running.node.log.log.append_as_leader(memoryview(bytearray(unknown)), 1, now_ms=1)
     running.kill()
     with pytest.raises(ProtocolError, match=f"offset {offset}.*unknown type 30"):
-        await lab.start()
+        await harness.start()
 
 
-async def test_responses_wait_for_the_sync(lab: Any) -> None:
+async def test_responses_wait_for_the_sync(harness: Any) -> None:
     flusher = DeferredIo()
-    running = lab.make(flusher=flusher)
+    running = harness.make(flusher=flusher)
     start = asyncio.ensure_future(running.node.start())
-    await lab.turns()
+    await harness.turns()
     assert not start.done() and running.image.offset == -1
     flusher.run_all()
     await start
     assert running.image.metadata_version == 33
 
 
-async def test_appends_of_one_turn_share_a_sync(lab: Any) -> None:
-    running = await lab.start()
+async def test_appends_of_one_turn_share_a_sync(harness: Any) -> None:
+    running = await harness.start()
     syncs: list[int] = []
     submit = running.log_dirs.flusher.submit
 
@@ -147,14 +147,14 @@ async def test_appends_of_one_turn_share_a_sync(lab: Any) -> None:
         submit(work, done, lane)
 
     running.log_dirs.flusher.submit = counted
-    await asyncio.gather(*(running.create(lab.topic(f"t{i}")) for i in range(5)))
+    await asyncio.gather(*(running.create(harness.topic(f"t{i}")) for i in range(5)))
     assert len(syncs) == 1
 
 
-async def test_publishers_get_every_batch_before_its_response(lab: Any) -> None:
-    running = await lab.start()
+async def test_publishers_get_every_batch_before_its_response(harness: Any) -> None:
+    running = await harness.start()
     seen = len(running.published)
-    await running.create(lab.topic("a"))
+    await running.create(harness.topic("a"))
     assert len(running.published) == seen + 1
     delta, image = running.published[-1]
     assert image is running.image
@@ -164,8 +164,8 @@ async def test_publishers_get_every_batch_before_its_response(lab: Any) -> None:
     assert offsets == sorted(set(offsets))
 
 
-async def test_a_failing_publisher_does_not_stop_the_others(lab: Any, caplog: pytest.LogCaptureFixture) -> None:
-    running = lab.make()
+async def test_a_failing_publisher_does_not_stop_the_others(harness: Any, caplog: pytest.LogCaptureFixture) -> None:
+    running = harness.make()
 
     def fail(delta: Any, image: Any) -> None:
         if delta.topics is not None:
@@ -175,16 +175,16 @@ async def test_a_failing_publisher_does_not_stop_the_others(lab: Any, caplog: py
     running.node.add_publisher(fail)
     running.node.add_publisher(lambda delta, image: later.append(image.offset))
     await running.up()
-    await running.create(lab.topic("a"))
+    await running.create(harness.topic("a"))
     assert later[-1] == running.image.offset
     assert "no such thing" in caplog.text
 
 
-async def test_first_publication_is_the_whole_replay(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a", 2))
+async def test_first_publication_is_the_whole_replay(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a", 2))
     await running.stop()
-    again = lab.make()
+    again = harness.make()
     await again.node.start()
     delta, image = again.published[0]
     assert delta.image is EMPTY
@@ -192,49 +192,49 @@ async def test_first_publication_is_the_whole_replay(lab: Any) -> None:
     assert not delta.topics.changed_topics[image.topics.by_name["a"].topic_id].image.partitions
 
 
-async def test_no_op_records_keep_coming(lab: Any) -> None:
-    running = await lab.start(settings=MetadataSettings(max_idle_interval_ms=500))
+async def test_no_op_records_keep_coming(harness: Any) -> None:
+    running = await harness.start(settings=MetadataSettings(max_idle_interval_ms=500))
     published, end_offset = len(running.published), running.node.log.end_offset
-    await lab.clock.advance(1600)
+    await harness.clock.advance(1600)
     assert running.node.log.end_offset == end_offset + 3
     assert all(type(batch[0]) is NoOpRecord for batch in running.batches(end_offset))
     assert len(running.published) == published, "nothing changed: nobody is told"
     assert running.image.offset == end_offset + 2
     running.node.close()
-    await lab.clock.advance(5000)
+    await harness.clock.advance(5000)
     assert running.node.log.end_offset == end_offset + 3
 
 
-async def test_quorum_state_is_synced_before_the_epoch_is_used(lab: Any) -> None:
+async def test_quorum_state_is_synced_before_the_epoch_is_used(harness: Any) -> None:
     order: list[str] = []
-    running = lab.make()
-    write_atomic = lab.disk.write_atomic
+    running = harness.make()
+    write_atomic = harness.disk.write_atomic
 
     def noted(path: str, data: bytes) -> None:
         if path.endswith("quorum-state"):
             log = f"{METADATA_DIR}/00000000000000000000.log"
-            order.append(f"quorum-state, log of {lab.disk.size(log)} bytes")
+            order.append(f"quorum-state, log of {harness.disk.size(log)} bytes")
         write_atomic(path, data)
 
-    lab.disk.write_atomic = noted
+    harness.disk.write_atomic = noted
     await running.node.start()
     assert order == ["quorum-state, log of 0 bytes"]
-    state = election_state.decode(lab.disk.read(f"{METADATA_DIR}/quorum-state"))
+    state = election_state.decode(harness.disk.read(f"{METADATA_DIR}/quorum-state"))
     assert state == election_state.ElectionState(1, 1)
 
 
-async def test_the_epoch_never_decreases(lab: Any) -> None:
+async def test_the_epoch_never_decreases(harness: Any) -> None:
     for epoch in (1, 2, 3):
-        running = await lab.start()
+        running = await harness.start()
         assert running.node.log.raft.epoch == epoch
         running.kill()
-    lab.disk.remove(f"{METADATA_DIR}/quorum-state")
-    assert (await lab.start()).node.log.raft.epoch == 4, "the log knows the epochs too"
+    harness.disk.remove(f"{METADATA_DIR}/quorum-state")
+    assert (await harness.start()).node.log.raft.epoch == 4, "the log knows the epochs too"
 
 
-async def test_a_metadata_log_without_descriptors_stops_the_node(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_metadata_log_without_descriptors_stops_the_node(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its directory stays online, but records that the quorum counts as written are missing."""
-    running = await lab.start()
+    running = await harness.start()
     reasons: list[str] = []
     running.node.on_failure(reasons.append)
 
@@ -243,45 +243,45 @@ async def test_a_metadata_log_without_descriptors_stops_the_node(lab: Any, monke
 
     monkeypatch.setattr(PartitionLog, "append_as_leader", short)
     with pytest.raises(KafkaError):
-        await running.create(lab.topic("a"))
+        await running.create(harness.topic("a"))
     assert reasons == ["cannot write the metadata log: cannot open a file: Too many open files"]
 
 
-async def test_failing_disk_makes_the_controller_resign(lab: Any) -> None:
-    running = await lab.start()
+async def test_failing_disk_makes_the_controller_resign(harness: Any) -> None:
+    running = await harness.start()
 
     def broken(work: Any, done: Any, lane: Any = None) -> None:
         done(OSError(5, "I/O error"))
 
     running.log_dirs.flusher.submit = broken
-    waiting = running.create(lab.topic("a"))
+    waiting = running.create(harness.topic("a"))
     with pytest.raises(KafkaError) as caught:
         await waiting
     assert caught.value.code == errors.NOT_CONTROLLER
     assert "a" not in running.image.topics.by_name
     assert running.node.controller_id == -1
     with pytest.raises(KafkaError) as caught:
-        await running.create(lab.topic("b"))
+        await running.create(harness.topic("b"))
     assert caught.value.code == errors.NOT_CONTROLLER
 
 
-async def test_limit_on_partitions_of_a_request(lab: Any) -> None:
-    running = await lab.start()
-    refused = await running.create(lab.topic("a", 5000), lab.topic("b", 5001))
+async def test_limit_on_partitions_of_a_request(harness: Any) -> None:
+    running = await harness.start()
+    refused = await running.create(harness.topic("a", 5000), harness.topic("b", 5001))
     assert [(t.name, t.error_code) for t in refused.topics] == [
         ("a", errors.POLICY_VIOLATION),
         ("b", errors.POLICY_VIOLATION),
     ]
-    assert (await running.create(lab.topic("a", 5000), lab.topic("b", 5000))).topics[1].error_code == 0
+    assert (await running.create(harness.topic("a", 5000), harness.topic("b", 5000))).topics[1].error_code == 0
 
 
-async def test_static_voter(lab: Any) -> None:
+async def test_static_voter(harness: Any) -> None:
     settings = MetadataSettings(static_voters=(Voter(1, bytes(16), ()),), max_idle_interval_ms=0)
-    running = await lab.start(settings=settings, options=FormatOptions(1, "c", is_standalone=False))
+    running = await harness.start(settings=settings, options=FormatOptions(1, "c", is_standalone=False))
     assert running.node.log.raft.kraft_version == 0
     first = next(records.batches(running.log_bytes()))
     assert first.is_control and first.count == 1, "LeaderChange alone"
-    state = lab.disk.read(f"{METADATA_DIR}/quorum-state")
+    state = harness.disk.read(f"{METADATA_DIR}/quorum-state")
     assert b'"data_version":0' in state and b'"currentVoters":[{"voterId":1}]' in state
 
 
@@ -289,12 +289,12 @@ async def test_static_voter(lab: Any) -> None:
     ("servers", "has_others"),
     [("one two", True), ("two", True), ("one", False), ("localhost", False), ("one localhost", False)],
 )
-async def test_other_controllers_may_have_the_same_port(lab: Any, servers: str, has_others: bool) -> None:
+async def test_other_controllers_may_have_the_same_port(harness: Any, servers: str, has_others: bool) -> None:
     settings = MetadataSettings(
-        controller_endpoints=(lab.endpoint("CONTROLLER", "one", 9093),),
+        controller_endpoints=(harness.endpoint("CONTROLLER", "one", 9093),),
         bootstrap_servers=tuple((host, 9093) for host in servers.split()),
     )
-    node = lab.make(settings=settings, options=FormatOptions(1, "c", is_standalone=False)).node
+    node = harness.make(settings=settings, options=FormatOptions(1, "c", is_standalone=False)).node
     if has_others:
         node.replay()
         assert not node.is_alone
@@ -303,14 +303,14 @@ async def test_other_controllers_may_have_the_same_port(lab: Any, servers: str, 
             node.replay()
 
 
-async def test_a_controller_with_new_endpoints_updates_the_voters(lab: Any) -> None:
+async def test_a_controller_with_new_endpoints_updates_the_voters(harness: Any) -> None:
     def settings(port: int) -> MetadataSettings:
-        here = lab.endpoint("CONTROLLER", "127.0.0.1", port)
+        here = harness.endpoint("CONTROLLER", "127.0.0.1", port)
         return MetadataSettings(controller_endpoints=(here,), max_idle_interval_ms=0)
 
-    running = await lab.start(settings=settings(1000))
+    running = await harness.start(settings=settings(1000))
     await running.stop()
-    again = await lab.start(settings=settings(2000))
+    again = await harness.start(settings=settings(2000))
     request = DescribeQuorumRequest(topics=[quorum_topic("__cluster_metadata")])
     response = again.node.describe_quorum(request)
     assert [(n.node_id, n.listeners[0].port) for n in response.nodes] == [(1, 2000)]
@@ -318,7 +318,7 @@ async def test_a_controller_with_new_endpoints_updates_the_voters(lab: Any) -> N
     assert [b.count for b in controls] == [3], "LeaderChange with KRaftVersion and KRaftVoters"
     end_offset = again.node.log.end_offset
     await again.stop()
-    third = await lab.start(settings=settings(2000))
+    third = await harness.start(settings=settings(2000))
     later = [b for b in records.batches(third.log_bytes()) if b.is_control and b.base_offset >= end_offset]
     assert len(later) == 1, "nothing moved: LeaderChange alone"
 
@@ -344,31 +344,31 @@ def other_broker(log_dir: bytes = b"d" * 16, incarnation: bytes = b"i" * 16) -> 
     )
 
 
-async def test_another_broker_joins_and_is_fenced_without_heartbeats(lab: Any) -> None:
-    running = await lab.start()
+async def test_another_broker_joins_and_is_fenced_without_heartbeats(harness: Any) -> None:
+    running = await harness.start()
     node = running.node
-    epoch = await lab.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
+    epoch = await harness.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
 
     def beat(**wants: Any) -> Any:
         offset = wants.pop("offset", running.image.offset)
         fields = {"want_fence": False, "want_shut_down": False, **wants}
         request = BrokerHeartbeatRequest(broker_id=2, broker_epoch=epoch, current_metadata_offset=offset, **fields)
-        return lab.settled(node.submit(request))
+        return harness.settled(node.submit(request))
 
     behind = await beat(offset=epoch - 1)
     assert (behind.is_caught_up, behind.is_fenced) == (False, True)
     assert (await beat(want_fence=True)).is_fenced
     assert not (await beat()).is_fenced
     assert running.image.cluster.brokers[2].is_active
-    await running.create(lab.topic("a", 4, 2))
+    await running.create(harness.topic("a", 4, 2))
     led = {p.leader for p in running.image.topics.by_name["a"].partitions.values()}
     assert led == {1, 2}
-    await lab.clock.advance(8000)
+    await harness.clock.advance(8000)
     await beat()
-    await lab.clock.advance(8000)
+    await harness.clock.advance(8000)
     assert running.image.cluster.brokers[2].is_active, "each heartbeat starts the session anew"
     since = node.log.end_offset
-    await lab.clock.advance(1001)
+    await harness.clock.advance(1001)
     assert running.image.cluster.brokers[2].fenced
     [batch] = running.batches(since)
     assert {type(record) for record in batch[:-1]} == {PartitionChangeRecord}
@@ -377,49 +377,51 @@ async def test_another_broker_joins_and_is_fenced_without_heartbeats(lab: Any) -
         assert (partition.leader, partition.isr) == (1, (1,))
 
 
-async def test_second_incarnation_waits_for_the_session_of_the_first(lab: Any) -> None:
-    running = await lab.start()
+async def test_second_incarnation_waits_for_the_session_of_the_first(harness: Any) -> None:
+    running = await harness.start()
     node = running.node
-    epoch = await lab.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
+    epoch = await harness.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
     request = BrokerHeartbeatRequest(
         broker_id=2, broker_epoch=epoch, current_metadata_offset=epoch, want_fence=False, want_shut_down=False
     )
-    await lab.settled(node.submit(request))
+    await harness.settled(node.submit(request))
     with pytest.raises(KafkaError) as caught:
         node.execute(lambda: node.active.controller.brokers.register(other_broker(incarnation=b"j" * 16)))
     assert caught.value.code == errors.DUPLICATE_BROKER_REGISTRATION
-    await lab.clock.advance(9001)
-    await lab.settled(
+    await harness.clock.advance(9001)
+    await harness.settled(
         node.execute(lambda: node.active.controller.brokers.register(other_broker(incarnation=b"j" * 16)))
     )
     assert type(running.batches()[-1][-1]) is RegisterBrokerRecord
 
 
-async def test_a_new_controller_starts_a_session_for_every_broker(lab: Any) -> None:
-    running = await lab.start()
+async def test_a_new_controller_starts_a_session_for_every_broker(harness: Any) -> None:
+    running = await harness.start()
     node = running.node
-    epoch = await lab.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
+    epoch = await harness.settled(node.execute(lambda: node.active.controller.brokers.register(other_broker())))
     request = BrokerHeartbeatRequest(
         broker_id=2, broker_epoch=epoch, current_metadata_offset=epoch, want_fence=False, want_shut_down=False
     )
-    await lab.settled(node.submit(request))
+    await harness.settled(node.submit(request))
     await running.stop()
-    again = await lab.start()
+    again = await harness.start()
     assert again.image.cluster.brokers[2].is_active
-    await lab.clock.advance(8999)
+    await harness.clock.advance(8999)
     assert again.image.cluster.brokers[2].is_active
-    await lab.clock.advance(2)
+    await harness.clock.advance(2)
     assert again.image.cluster.brokers[2].fenced
 
 
 @pytest.mark.parametrize(("level", "name"), [(21, "3.9-IV0"), (34, "34")])
-async def test_levels_that_klamm_cannot_write_are_rejected_before_it_writes(lab: Any, level: int, name: str) -> None:
-    running = lab.make()
+async def test_levels_that_klamm_cannot_write_are_rejected_before_it_writes(
+    harness: Any, level: int, name: str
+) -> None:
+    running = harness.make()
     rows = [FeatureLevelRecord(name="metadata.version", feature_level=level)]
     path = f"{METADATA_DIR}/00000000000000000000-0000000000.checkpoint"
-    voters = decode_snapshot(lab.disk.read(path), path).voters
+    voters = decode_snapshot(harness.disk.read(path), path).voters
     data = encode_snapshot(rows, level, timestamp_ms=1, kraft_version=1, voters=voters)
-    lab.disk.write_atomic(path, data)
+    harness.disk.write_atomic(path, data)
     with pytest.raises(StorageError, match=f"at metadata.version {name}; klamm writes"):
         await running.node.start()
-    assert lab.disk.size(f"{METADATA_DIR}/00000000000000000000.log") == 0
+    assert harness.disk.size(f"{METADATA_DIR}/00000000000000000000.log") == 0

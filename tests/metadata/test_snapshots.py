@@ -101,61 +101,61 @@ def test_image_survives_its_records() -> None:
     assert rebuilt(rows, 9, 2) == before
 
 
-async def grown(lab: Any, make: Callable[[], MetadataSettings], topics: int = 8) -> Any:
-    running = await lab.start(settings=make())
+async def grown(harness: Any, make: Callable[[], MetadataSettings], topics: int = 8) -> Any:
+    running = await harness.start(settings=make())
     for number in range(topics):
-        await running.create(lab.topic(f"t{number}", 5, retention_ms=str(number + 1)))
+        await running.create(harness.topic(f"t{number}", 5, retention_ms=str(number + 1)))
     return running
 
 
-async def test_due_by_size(lab: Any) -> None:
-    running = await grown(lab, lambda: settings(SnapshotSettings(record_bytes=1500, interval_ms=0)))
+async def test_due_by_size(harness: Any) -> None:
+    running = await grown(harness, lambda: settings(SnapshotSettings(record_bytes=1500, interval_ms=0)))
     size = len(running.log_bytes())
-    made = [s for s in find_snapshots(lab.disk, DIRECTORY) if s.offset]
+    made = [s for s in find_snapshots(harness.disk, DIRECTORY) if s.offset]
     assert 1 <= len(made) <= size // 1500, "one after each 1500 bytes, never more"
 
 
-async def test_due_by_time(lab: Any) -> None:
-    running = await lab.start(settings=settings(SnapshotSettings(interval_ms=3_600_000)))
-    await running.create(lab.topic("a"))
-    await lab.clock.advance(3_599_999)
-    await running.create(lab.topic("b"))
-    assert len(find_snapshots(lab.disk, DIRECTORY)) == 1
-    await lab.clock.advance(1)
-    await running.create(lab.topic("c"))
-    assert find_snapshots(lab.disk, DIRECTORY)[-1] == (running.image.offset + 1, 1)
+async def test_due_by_time(harness: Any) -> None:
+    running = await harness.start(settings=settings(SnapshotSettings(interval_ms=3_600_000)))
+    await running.create(harness.topic("a"))
+    await harness.clock.advance(3_599_999)
+    await running.create(harness.topic("b"))
+    assert len(find_snapshots(harness.disk, DIRECTORY)) == 1
+    await harness.clock.advance(1)
+    await running.create(harness.topic("c"))
+    assert find_snapshots(harness.disk, DIRECTORY)[-1] == (running.image.offset + 1, 1)
 
 
-async def test_start_from_a_snapshot_and_the_log_after_it(lab: Any) -> None:
-    running = await grown(lab, lambda: settings(NEVER), 3)
+async def test_start_from_a_snapshot_and_the_log_after_it(harness: Any) -> None:
+    running = await grown(harness, lambda: settings(NEVER), 3)
     running.node.snapshots.write(running.image)
-    await running.create(lab.topic("later"))
+    await running.create(harness.topic("later"))
     await running.stop()
     last = running.image
     # What is in the snapshot is not read from the log: a record there that nobody understands does no harm.
     path = f"{DIRECTORY}/00000000000000000000.log"
-    data = bytearray(lab.disk.read(path))
+    data = bytearray(harness.disk.read(path))
     batch = next(b for b in records.batches(bytes(data)) if not b.is_control)
     at = data.index(b"Bootstrap records", batch.base_offset)
     data[at : at + 4] = b"xxxx"
-    lab.disk.write_atomic(path, bytes(data))
-    again = lab.make(settings=settings(NEVER))
+    harness.disk.write_atomic(path, bytes(data))
+    again = harness.make(settings=settings(NEVER))
     await again.node.start()
     _, image = again.published[0]
     assert image == last
     assert again.node.log.raft.voters == running.node.log.raft.voters
 
 
-async def test_a_log_that_ends_before_its_snapshot_restarts_after_it(lab: Any) -> None:
+async def test_a_log_that_ends_before_its_snapshot_restarts_after_it(harness: Any) -> None:
     """An observer does not sync its log, but its snapshots. The leader may have deleted the missing records."""
-    running = await grown(lab, lambda: settings(NEVER), 3)
+    running = await grown(harness, lambda: settings(NEVER), 3)
     running.node.snapshots.write(running.image)
     expected = running.image
-    [*_, snapshot_id] = find_snapshots(lab.disk, DIRECTORY)
+    [*_, snapshot_id] = find_snapshots(harness.disk, DIRECTORY)
     running.kill()
     path = f"{DIRECTORY}/00000000000000000000.log"
-    lab.disk.write_atomic(path, lab.disk.read(path)[:600])
-    again = lab.make(settings=settings(NEVER))
+    harness.disk.write_atomic(path, harness.disk.read(path)[:600])
+    again = harness.make(settings=settings(NEVER))
     await again.node.start()
     log = again.node.log.log
     assert log.log_start_offset == log.segments[0].base_offset == snapshot_id.offset
@@ -163,76 +163,76 @@ async def test_a_log_that_ends_before_its_snapshot_restarts_after_it(lab: Any) -
     assert again.published[0][1].topics == expected.topics
 
 
-async def test_a_clean_shutdown_writes_a_snapshot_of_a_large_log(lab: Any) -> None:
-    running = await lab.start(settings=settings(NEVER))
-    await running.create(lab.topic("a", 10_000))
+async def test_a_clean_shutdown_writes_a_snapshot_of_a_large_log(harness: Any) -> None:
+    running = await harness.start(settings=settings(NEVER))
+    await running.create(harness.topic("a", 10_000))
     await running.stop()
-    assert find_snapshots(lab.disk, DIRECTORY)[-1].offset == running.image.offset + 1
-    again = await lab.start(settings=settings(NEVER))
+    assert find_snapshots(harness.disk, DIRECTORY)[-1].offset == running.image.offset + 1
+    again = await harness.start(settings=settings(NEVER))
     assert len(again.image.topics.by_name["a"].partitions) == 10_000
-    small = find_snapshots(lab.disk, DIRECTORY)
+    small = find_snapshots(harness.disk, DIRECTORY)
     again.kill()
-    assert find_snapshots(lab.disk, DIRECTORY)[: len(small)] == small
+    assert find_snapshots(harness.disk, DIRECTORY)[: len(small)] == small
 
 
-async def test_old_snapshots_and_segments_are_deleted(lab: Any) -> None:
+async def test_old_snapshots_and_segments_are_deleted(harness: Any) -> None:
     small = SnapshotSettings(record_bytes=1500, interval_ms=0, retention_bytes=4000)
-    running = await grown(lab, lambda: settings(small, segment_bytes=10_000), 30)
+    running = await grown(harness, lambda: settings(small, segment_bytes=10_000), 30)
     log = running.node.log.log
-    kept = find_snapshots(lab.disk, DIRECTORY)
+    kept = find_snapshots(harness.disk, DIRECTORY)
     assert log.log_start_offset == kept[0].offset > 0
     assert log.segments[0].base_offset > 0, "the first segments are gone"
     assert log.size_bytes < 9000
     expected = running.image
     running.kill()
-    again = lab.make(settings=settings(small, segment_bytes=10_000))
+    again = harness.make(settings=settings(small, segment_bytes=10_000))
     await again.node.start()
     assert again.published[0][1].topics == expected.topics
 
 
-async def test_snapshots_are_deleted_by_age(lab: Any) -> None:
+async def test_snapshots_are_deleted_by_age(harness: Any) -> None:
     ages = SnapshotSettings(interval_ms=60_000, retention_ms=7 * 60_000)
-    running = await lab.start(settings=settings(ages))
+    running = await harness.start(settings=settings(ages))
     for minute in range(10):
-        await lab.clock.advance(60_001)
-        await running.create(lab.topic(f"minute{minute}"))
-    kept = find_snapshots(lab.disk, DIRECTORY)
+        await harness.clock.advance(60_001)
+        await running.create(harness.topic(f"minute{minute}"))
+    kept = find_snapshots(harness.disk, DIRECTORY)
     assert len(kept) == 7 and kept[0].offset > 0
 
 
-async def test_the_node_continues_after_a_failed_snapshot(lab: Any, caplog: Any) -> None:
-    running = await lab.start(settings=settings(NEVER))
-    write_atomic = lab.disk.write_atomic
+async def test_the_node_continues_after_a_failed_snapshot(harness: Any, caplog: Any) -> None:
+    running = await harness.start(settings=settings(NEVER))
+    write_atomic = harness.disk.write_atomic
 
     def full(path: str, data: bytes) -> None:
         if path.endswith(".checkpoint"):
             raise OSError(28, "No space left on device")
         write_atomic(path, data)
 
-    lab.disk.write_atomic = full
+    harness.disk.write_atomic = full
     running.node.snapshots.write(running.image)
     assert "No space left" in caplog.text
-    assert (await running.create(lab.topic("a"))).topics[0].error_code == 0
+    assert (await running.create(harness.topic("a"))).topics[0].error_code == 0
 
 
-async def test_unfinished_snapshots_are_removed(lab: Any) -> None:
-    running = await lab.start()
-    await running.create(lab.topic("a"))
+async def test_unfinished_snapshots_are_removed(harness: Any) -> None:
+    running = await harness.start()
+    await running.create(harness.topic("a"))
     running.kill()
     name = f"{7:020}-{1:010}"
     for left in (f"{name}.checkpoint.part", f"{name}-4711.checkpoint.part", f"{name}.checkpoint.deleted"):
-        lab.disk.write_atomic(f"{DIRECTORY}/{left}", b"half")
-    lab.disk.write_atomic(f"{DIRECTORY}/notes.part", b"not ours")
-    again = await lab.start()
+        harness.disk.write_atomic(f"{DIRECTORY}/{left}", b"half")
+    harness.disk.write_atomic(f"{DIRECTORY}/notes.part", b"not ours")
+    again = await harness.start()
     assert "a" in again.image.topics.by_name
-    assert [name for name in lab.disk.list_directory(DIRECTORY) if ".checkpoint." in name] == []
-    assert lab.disk.exists(f"{DIRECTORY}/notes.part")
+    assert [name for name in harness.disk.list_directory(DIRECTORY) if ".checkpoint." in name] == []
+    assert harness.disk.exists(f"{DIRECTORY}/notes.part")
 
 
-async def test_an_unreadable_metadata_log_is_a_storage_error(lab: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    running = await lab.start()
+async def test_an_unreadable_metadata_log_is_a_storage_error(harness: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    running = await harness.start()
     running.kill()
-    again = lab.make()
+    again = harness.make()
 
     def fail(*_: Any, **__: Any) -> Any:
         raise OSError(5, "Input/output error")

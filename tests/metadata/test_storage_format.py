@@ -22,10 +22,15 @@ VOTERS_FILE = "/a/__cluster_metadata-0/00000000000000000000-0000000000.checkpoin
 
 
 @pytest.fixture
-def dirs(lab: Any) -> Any:
+def dirs(harness: Any) -> Any:
     def make(*paths: str) -> LogDirs:
         return LogDirs(
-            paths, disk=lab.disk, runtime=Runtime(lab.clock), entropy=lab.entropy, writer=InlineIo(), flusher=InlineIo()
+            paths,
+            disk=harness.disk,
+            runtime=Runtime(harness.clock),
+            entropy=harness.entropy,
+            writer=InlineIo(),
+            flusher=InlineIo(),
         )
 
     return make
@@ -36,34 +41,34 @@ def release(log_dirs: LogDirs) -> None:
         directory.release()
 
 
-def test_first_start(lab: Any, dirs: Any) -> None:
+def test_first_start(harness: Any, dirs: Any) -> None:
     log_dirs = dirs("/a", "/b")
     storage = open_storage(log_dirs, FormatOptions(7, "cluster", HERE))
     assert (storage.cluster_id, storage.node_id, storage.was_formatted) == ("cluster", 7, True)
-    found = [meta_properties.read(lab.disk, f"{path}/meta.properties") for path in ("/a", "/b")]
+    found = [meta_properties.read(harness.disk, f"{path}/meta.properties") for path in ("/a", "/b")]
     assert [(p.cluster_id, p.node_id) for p in found if p] == [("cluster", 7)] * 2
     ids = [p.directory_id for p in found if p]
     assert ids == list(log_dirs.directory_ids.values()) and len(set(ids)) == 2
-    voters = decode_snapshot(lab.disk.read(VOTERS_FILE), VOTERS_FILE).voters
+    voters = decode_snapshot(harness.disk.read(VOTERS_FILE), VOTERS_FILE).voters
     assert voters is not None
     assert [(v.node_id, v.directory_id, v.endpoints) for v in voters.voters] == [(7, storage.directory_id, HERE)]
     assert storage.directory_id == ids[0]
-    assert list(decode_snapshot(lab.disk.read(VOTERS_FILE), VOTERS_FILE).records) == bootstrap_records()
+    assert list(decode_snapshot(harness.disk.read(VOTERS_FILE), VOTERS_FILE).records) == bootstrap_records()
     path = "/a/__cluster_metadata-0/partition.metadata"
-    assert partition_metadata.read_topic_id(lab.disk, path) == METADATA_TOPIC_ID
-    assert lab.disk.list_directory("/b") == [".lock", "meta.properties"]
+    assert partition_metadata.read_topic_id(harness.disk, path) == METADATA_TOPIC_ID
+    assert harness.disk.list_directory("/b") == [".lock", "meta.properties"]
 
 
 @pytest.mark.parametrize("release", [25, 30])
-def test_earlier_releases_read_the_levels_in_a_file_of_their_own(lab: Any, dirs: Any, release: int) -> None:
+def test_earlier_releases_read_the_levels_in_a_file_of_their_own(harness: Any, dirs: Any, release: int) -> None:
     open_storage(dirs("/a"), FormatOptions(1, "c", feature_levels={"metadata.version": release}))
-    bootstrap = decode_snapshot(lab.disk.read("/a/bootstrap.checkpoint"), "b")
+    bootstrap = decode_snapshot(harness.disk.read("/a/bootstrap.checkpoint"), "b")
     assert list(bootstrap.records) == bootstrap_records({"metadata.version": release})
-    first = decode_snapshot(lab.disk.read(VOTERS_FILE), VOTERS_FILE)
+    first = decode_snapshot(harness.disk.read(VOTERS_FILE), VOTERS_FILE)
     assert first.voters is not None and first.records == []
 
 
-def test_second_start_changes_nothing(lab: Any, dirs: Any) -> None:
+def test_second_start_changes_nothing(harness: Any, dirs: Any) -> None:
     first = dirs("/a")
     storage = open_storage(first, FormatOptions(1))
     assert len(storage.cluster_id) == 22, "drawn at random"
@@ -72,7 +77,7 @@ def test_second_start_changes_nothing(lab: Any, dirs: Any) -> None:
     assert again == storage._replace(was_formatted=False)
 
 
-def test_a_new_directory_is_added(lab: Any, dirs: Any) -> None:
+def test_a_new_directory_is_added(harness: Any, dirs: Any) -> None:
     first = dirs("/a")
     storage = open_storage(first, FormatOptions(1))
     release(first)
@@ -81,34 +86,34 @@ def test_a_new_directory_is_added(lab: Any, dirs: Any) -> None:
     assert set(both.directory_ids) == {"/a", "/b"}
 
 
-def test_a_lost_metadata_directory_is_replaced_where_others_have_the_metadata(lab: Any, dirs: Any) -> None:
+def test_a_lost_metadata_directory_is_replaced_where_others_have_the_metadata(harness: Any, dirs: Any) -> None:
     both = dirs("/a", "/b")
     storage = open_storage(both, FormatOptions(1))
     release(both)
-    lab.disk.remove("/b/meta.properties")
+    harness.disk.remove("/b/meta.properties")
     options = FormatOptions(1, metadata_dir="/b", is_standalone=False)
     with pytest.raises(StorageError, match="/a/__cluster_metadata-0 exists"):
         open_storage(dirs("/a", "/b"), options)
-    lab.disk.rename("/a/__cluster_metadata-0", "/lost")
+    harness.disk.rename("/a/__cluster_metadata-0", "/lost")
     again = dirs("/a", "/b")
     found = open_storage(again, options)
     assert found.cluster_id == storage.cluster_id and found.directory_id == again.directory_ids["/b"]
     path = VOTERS_FILE.replace("/a/", "/b/")
-    snapshot = decode_snapshot(lab.disk.read(path), path)
+    snapshot = decode_snapshot(harness.disk.read(path), path)
     assert (snapshot.kraft_version, snapshot.voters) == (1, None)
 
 
-def test_crash_within_the_format_is_formatted_again(lab: Any, dirs: Any) -> None:
+def test_crash_within_the_format_is_formatted_again(harness: Any, dirs: Any) -> None:
     first = dirs("/a")
     open_storage(first, FormatOptions(1, "one"))
     release(first)
-    lab.disk.remove("/a/meta.properties")  # written last
+    harness.disk.remove("/a/meta.properties")  # written last
     assert open_storage(dirs("/a"), FormatOptions(1, "two")).cluster_id == "two"
 
 
-def test_static_voters_are_not_in_the_snapshot(lab: Any, dirs: Any) -> None:
+def test_static_voters_are_not_in_the_snapshot(harness: Any, dirs: Any) -> None:
     open_storage(dirs("/a"), FormatOptions(1, is_standalone=False, has_static_voters=True))
-    snapshot = decode_snapshot(lab.disk.read(VOTERS_FILE), VOTERS_FILE)
+    snapshot = decode_snapshot(harness.disk.read(VOTERS_FILE), VOTERS_FILE)
     assert (snapshot.kraft_version, snapshot.voters, len(snapshot.records)) == (0, None, 6)
 
 
@@ -174,25 +179,25 @@ def test_a_voter_set_requires_its_kraft_version(dirs: Any) -> None:
     assert open_storage(dirs("/a"), FormatOptions(1, "c", feature_levels=levels, is_standalone=False)).was_formatted
 
 
-async def test_lower_levels_write_lower_records(lab: Any) -> None:
+async def test_lower_levels_write_lower_records(harness: Any) -> None:
     levels = {"metadata.version": 22, "transaction.version": 2}
-    running = await lab.start(options=FormatOptions(1, "c", feature_levels=levels))
+    running = await harness.start(options=FormatOptions(1, "c", feature_levels=levels))
     assert running.image.features == {"metadata.version": 22, "group.version": 1, "transaction.version": 2}
     assert running.image.configs == {}, "no minimum ISR without ELR"
-    await running.create(lab.topic("a"))
+    await running.create(harness.topic("a"))
     running.kill()
-    again = await lab.start(options=FormatOptions(1, "c"))
+    again = await harness.start(options=FormatOptions(1, "c"))
     partition = again.image.topics.by_name["a"].partitions[0]
     assert (partition.isr, partition.leader, partition.elr) == ((1,), 1, ())
 
 
-def test_initial_voters(lab: Any, dirs: Any) -> None:
+def test_initial_voters(harness: Any, dirs: Any) -> None:
     """A voter of a new quorum has its directory id from the voter set, which is the same on all of them."""
     wanted = VoterSet.of(Voter(node_id, bytes([node_id]) * 16, HERE) for node_id in (1, 2, 3))
     storage = open_storage(dirs("/a", "/b"), FormatOptions(2, "cluster", initial_voters=wanted))
     assert storage.directory_id == bytes([2]) * 16
-    assert decode_snapshot(lab.disk.read(VOTERS_FILE), VOTERS_FILE).voters == wanted
+    assert decode_snapshot(harness.disk.read(VOTERS_FILE), VOTERS_FILE).voters == wanted
     stranger = open_storage(dirs("/c"), FormatOptions(4, "cluster", initial_voters=wanted))
     assert stranger.directory_id not in [voter.directory_id for voter in wanted.voters]
     path = VOTERS_FILE.replace("/a/", "/c/")
-    assert decode_snapshot(lab.disk.read(path), path).voters is None
+    assert decode_snapshot(harness.disk.read(path), path).voters is None

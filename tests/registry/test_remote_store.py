@@ -18,16 +18,16 @@ from tests.sim.sim_loop import SimClock
 class Nodes(RegistryWorld):
     """Three nodes on virtual time, without faults. Node 1 has no registry, and the only replica of `_schemas`."""
 
-    def __init__(self, story: Callable[[Nodes], Awaitable[None]]) -> None:
+    def __init__(self, scenario: Callable[[Nodes], Awaitable[None]]) -> None:
         super().__init__(1)
-        self._story = story
+        self._scenario = scenario
 
     async def _run(self) -> None:
         for machine in self.cluster.machines.values():
             machine.start()
         await self.move_schemas([1])
         await asyncio.sleep(1)
-        await self._story(self)
+        await self._scenario(self)
         self._check()
 
     async def call(self, node_id: int, method: str, path: str, body: Any = None) -> Any:
@@ -42,7 +42,7 @@ class Nodes(RegistryWorld):
 
 
 def test_no_id_is_given_twice_while_the_topic_moves_there_and_back() -> None:
-    async def story(nodes: Nodes) -> None:
+    async def scenario(nodes: Nodes) -> None:
         ids: dict[str, int] = {}
         for replicas in ([1], [2, 3], [1], [3]):
             names = [f"S{len(ids) + number}" for number in range(8)]
@@ -56,21 +56,21 @@ def test_no_id_is_given_twice_while_the_topic_moves_there_and_back() -> None:
         for node_id in (2, 3):
             assert {row["subject"]: row["id"] for row in await nodes.call(node_id, "GET", "/schemas")} == ids
 
-    Nodes(story).run()
+    Nodes(scenario).run()
 
 
 def test_a_node_sees_at_once_what_another_has_acknowledged() -> None:
-    async def story(nodes: Nodes) -> None:
+    async def scenario(nodes: Nodes) -> None:
         assert await nodes.call(3, "GET", "/subjects") == []
         assert await nodes.register(2, "A") == 1
         assert await nodes.call(3, "DELETE", "/subjects/A") == [1]
         assert await nodes.call(2, "GET", "/subjects") == []
 
-    Nodes(story).run()
+    Nodes(scenario).run()
 
 
 def test_a_new_topic_is_read_from_its_start() -> None:
-    async def story(nodes: Nodes) -> None:
+    async def scenario(nodes: Nodes) -> None:
         assert await nodes.register(2, "A") == 1
         client = nodes.clients[0]
         await client.ask(client.any_broker(), DeleteTopicsRequest(topic_names=["_schemas"], timeout_ms=5000), 5)
@@ -79,12 +79,12 @@ def test_a_new_topic_is_read_from_its_start() -> None:
         assert [await nodes.register(3, name) for name in "BC"] == [1, 2]
         assert await nodes.call(2, "GET", "/subjects") == ["B", "C"]
 
-    Nodes(story).run()
+    Nodes(scenario).run()
 
 
 def test_errors_are_those_of_a_primary() -> None:
-    async def story(nodes: Nodes) -> None:
+    async def scenario(nodes: Nodes) -> None:
         assert [await nodes.register(2, "A", size) for size in (1_100_000, 3_200_000, 0)] == [42209, 42209, 1]
         assert (await nodes.call(2, "GET", "/schemas/ids/2"))["error_code"] == 40403
 
-    Nodes(story).run()
+    Nodes(scenario).run()

@@ -15,7 +15,7 @@ from compat.recording.controller_records.scenarios import SCENARIOS
 
 PLACEMENTS = "placements"
 NODES = "nodes"
-SCENARIO_FOLDER = "stories"
+SCENARIO_FOLDER = "scenarios"
 DATA = ROOT / "tests" / "data" / "controller_records"
 
 

@@ -20,7 +20,7 @@ from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.io_thread import InlineIo, IoThread
 from tests.clock import START_MS, FakeTimer
 from tests.deferred_io import DeferredIo
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 CONFIG: dict[str, Any] = {
     "cleanup.policy": "compact",
@@ -38,12 +38,12 @@ class Cleaning:
     """Log directories with a cleaner whose thread runs inline, unless another is given."""
 
     def __init__(
-        self, lab: Lab, config: dict[str, Any] | None = None, *, thread: IoThread | None = None,
+        self, harness: LogHarness, config: dict[str, Any] | None = None, *, thread: IoThread | None = None,
         settings: CleanerSettings = SETTINGS, paths: tuple[str, ...] = ("/data",),
         wait: Callable[[float], object] | None = None,
     ) -> None:  # fmt: skip
-        self.lab = lab
-        self.dirs: LogDirs = lab.dirs(*paths)
+        self.harness = harness
+        self.dirs: LogDirs = harness.dirs(*paths)
         self.dirs.open()
         self.dirs.load(lambda topic: LogConfig(CONFIG | (config or {})))
         for log in self.dirs.logs.values():
@@ -66,18 +66,18 @@ class Cleaning:
     def write(self, log: PartitionLog, keys: str, *, size: int = 200, **fields: Any) -> None:
         """A batch of one record for each letter."""
         for key in keys:
-            now_ms = self.lab.clock.time_ms()
+            now_ms = self.harness.clock.time_ms()
             record = Record(0, now_ms, key.encode(), key.encode() * size)
             batch = memoryview(bytearray(build_batch([record], base_offset=0, **fields)))
-            self.lab.append(log, batch)
+            self.harness.append(log, batch)
 
     def pass_over(self) -> None:
-        self.lab.clock.advance(1000)
+        self.harness.clock.advance(1000)
 
 
 @pytest.fixture
-def cleaning(lab: Lab) -> Cleaning:
-    return Cleaning(lab)
+def cleaning(harness: LogHarness) -> Cleaning:
+    return Cleaning(harness)
 
 
 def keys(log: PartitionLog, start: int = 0) -> str:
@@ -109,25 +109,25 @@ def test_reads_continue_while_a_log_is_compacted(cleaning: Cleaning, caplog: pyt
     assert log.size_bytes < size
     assert bytes(before) == held, "data of an earlier read does not change"
     assert keys(log, 3) == keys(log, 9) == "abcxyz"
-    assert cleaning.lab.disk.read(OFFSETS) == b"0\n1\nt 0 12\n"
+    assert cleaning.harness.disk.read(OFFSETS) == b"0\n1\nt 0 12\n"
     assert "t-0: cleaned offsets 0 to 12" in caplog.text
     metrics = cleaning.cleaner.metrics
     assert metrics.runs == 1 and metrics.bytes_read == 4 * metrics.bytes_written > 0
     assert metrics.max_dirty_percent == 0, "the last check found no dirty log"
-    assert metrics.last_run_ms == cleaning.lab.clock.time_ms()
+    assert metrics.last_run_ms == cleaning.harness.clock.time_ms()
 
 
 def test_files_after_a_swap(cleaning: Cleaning) -> None:
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
     cleaning.pass_over()
-    disk = cleaning.lab.disk
+    disk = cleaning.harness.disk
     names = disk.list_directory("/data/t-0")
     assert not [name for name in names if name.endswith((".cleaned", ".swap"))]
     assert [name for name in names if name.endswith(".deleted")]
     stems = {f"{segment.base_offset:020d}" for segment in log.segments}
     assert {name[:20] for name in names if name.endswith((".log", ".index", ".timeindex", ".snapshot"))} == stems
-    cleaning.lab.clock.advance(60_000)
+    cleaning.harness.clock.advance(60_000)
     assert not [name for name in disk.list_directory("/data/t-0") if name.endswith(".deleted")]
     assert keys(log) == "abcxyz"
 
@@ -137,7 +137,7 @@ def test_a_start_continues_from_the_checkpoint(cleaning: Cleaning) -> None:
     cleaning.write(log, "abcabcabcabcxyz")
     cleaning.pass_over()
     cleaning.dirs.close()
-    again = Cleaning(cleaning.lab)
+    again = Cleaning(cleaning.harness)
     log = again.log()
     assert again.cleaner.offsets == {("t", 0): 12}
     assert keys(log) == "abcxyz"
@@ -155,7 +155,7 @@ def test_a_start_after_a_crash_finds_the_compacted_log(cleaning: Cleaning) -> No
     cleaning.write(log, "abcabcabcabcxyz")
     cleaning.pass_over()
     cleaning.dirs.directories[0].release()
-    again = Cleaning(cleaning.lab)
+    again = Cleaning(cleaning.harness)
     assert keys(again.log()) == "abcxyz"
     assert again.log().log_end_offset == 15
 
@@ -163,34 +163,34 @@ def test_a_start_after_a_crash_finds_the_compacted_log(cleaning: Cleaning) -> No
 # -- the choice of logs, and the part to clean --
 
 
-def test_the_dirtiest_first_and_one_after_another(lab: Lab) -> None:
+def test_the_dirtiest_first_and_one_after_another(harness: LogHarness) -> None:
     thread = DeferredIo()
-    cleaning = Cleaning(lab, thread=thread)
+    cleaning = Cleaning(harness, thread=thread)
     for topic, dirty in (("a", "abcabc" * 2), ("b", "ab" * 8), ("c", "abcd" * 2)):
         cleaning.write(cleaning.log(topic), dirty + "zzzzzzzz")
         cleaning.cleaner.offsets[topic, 0] = {"a": 6, "b": 2, "c": 7}[topic]
     order = []
     for _ in range(100):
-        lab.clock.advance(1000)
+        harness.clock.advance(1000)
         order += [key for key, _ in cleaning.cleaner.in_progress if key not in order]
         thread.run_all()
     assert order == ["b", "a", "c"]
     assert cleaning.cleaner.metrics.runs == 3
 
 
-def test_two_cleaners_take_two_logs(lab: Lab) -> None:
+def test_two_cleaners_take_two_logs(harness: LogHarness) -> None:
     thread = DeferredIo()
-    cleaning = Cleaning(lab, thread=thread, settings=SETTINGS._replace(threads=2))
+    cleaning = Cleaning(harness, thread=thread, settings=SETTINGS._replace(threads=2))
     for topic in ("a", "b", "c"):
         cleaning.write(cleaning.log(topic), "ab" * 8)
-    lab.clock.advance(1000)
+    harness.clock.advance(1000)
     assert len(cleaning.cleaner.in_progress) == 2
 
 
-def test_only_the_synced_part_of_a_log_is_cleaned(lab: Lab) -> None:
+def test_only_the_synced_part_of_a_log_is_cleaned(harness: LogHarness) -> None:
     """Under load some segment has always just been sealed, and its sync is pending."""
-    lab.flusher = flusher = DeferredIo()
-    cleaning = Cleaning(lab)
+    harness.flusher = flusher = DeferredIo()
+    cleaning = Cleaning(harness)
     log = cleaning.log()
     for _ in range(10):
         cleaning.write(log, "ababababab")
@@ -200,11 +200,11 @@ def test_only_the_synced_part_of_a_log_is_cleaned(lab: Lab) -> None:
     assert cleaning.cleaner.metrics.runs and len(keys(log)) < 80
 
 
-def test_many_logs_are_checked_in_steps(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_many_logs_are_checked_in_steps(harness: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """Heartbeats also wait for the event loop."""
     checks: list[int] = []
     """How many logs are checked in each turn of the event loop."""
-    call_later = lab.clock.call_later
+    call_later = harness.clock.call_later
 
     def in_a_turn(delay_ms: float, callback: Callable[[], None]) -> FakeTimer:
         def turn() -> None:
@@ -216,19 +216,19 @@ def test_many_logs_are_checked_in_steps(lab: Lab, monkeypatch: pytest.MonkeyPatc
     def slow(function: Callable[..., Any]) -> Callable[..., Any]:
         def taking_a_while(*args: Any, **kwargs: Any) -> Any:
             checks[-1] += 1
-            lab.clock.now_ms += 2
+            harness.clock.now_ms += 2
             return function(*args, **kwargs)
 
         return taking_a_while
 
-    monkeypatch.setattr(lab.clock, "call_later", in_a_turn)
-    cleaning = Cleaning(lab)
+    monkeypatch.setattr(harness.clock, "call_later", in_a_turn)
+    cleaning = Cleaning(harness)
     for number in range(60):
         cleaning.write(cleaning.log(f"t{number}"), "abababababab")
     monkeypatch.setattr("klamm.log.cleaner.candidates.dirtiness", slow(dirtiness))
     monkeypatch.setattr(PartitionLog, "delete_old_segments", slow(PartitionLog.delete_old_segments))
     for _ in range(300):
-        lab.clock.advance(10)
+        harness.clock.advance(10)
     assert cleaning.cleaner.metrics.runs == 60 and max(checks) <= 6
     assert sum(checks) < 60 * 15, "all logs are not checked again for each that is cleaned"
 
@@ -251,11 +251,11 @@ def test_the_dirty_ratio(cleaning: Cleaning, ratio: float, clean_to: int | None,
 def test_limits_of_what_is_cleaned(cleaning: Cleaning) -> None:
     log = cleaning.log(**{"min.compaction.lag.ms": 500})
     cleaning.write(log, "a" * 9)
-    cleaning.lab.clock.advance(400)
+    cleaning.harness.clock.advance(400)
     cleaning.write(log, "a" * 3)
-    cleaning.lab.clock.advance(200)
+    cleaning.harness.clock.advance(200)
     cleaning.write(log, "a")
-    now_ms = cleaning.lab.clock.time_ms()
+    now_ms = cleaning.harness.clock.time_ms()
 
     def bounds() -> tuple[int, int]:
         dirt = dirtiness(log, None, now_ms)
@@ -286,9 +286,9 @@ def test_a_clean_offset_outside_the_log_is_ignored(
 def test_max_compaction_lag_forces(cleaning: Cleaning) -> None:
     log = cleaning.log(**{"min.cleanable.dirty.ratio": 1, "max.compaction.lag.ms": 5000})
     cleaning.write(log, "aaaaaaaa")
-    cleaning.lab.clock.advance(4999)
+    cleaning.harness.clock.advance(4999)
     assert cleaning.cleaner.metrics.runs == 0
-    cleaning.lab.clock.advance(2000)
+    cleaning.harness.clock.advance(2000)
     assert cleaning.cleaner.metrics.runs == 1
     assert cleaning.cleaner.metrics.max_compaction_delay_secs == 0, "no longer"
     # It also rolls the active segment in time, where a log without compaction waits for segment.ms.
@@ -307,9 +307,9 @@ def test_policy_changes_live(cleaning: Cleaning) -> None:
     cleaning.pass_over()
     assert keys(log) == "abcxyz"
     log.configure(LogConfig(cleaning.config | {"cleanup.policy": "delete", "retention.ms": 10}))
-    cleaning.lab.clock.advance(100)
+    cleaning.harness.clock.advance(100)
     assert keys(log) == "abcxyz"
-    cleaning.dirs.check_retention(cleaning.lab.clock.time_ms())
+    cleaning.dirs.check_retention(cleaning.harness.clock.time_ms())
     assert keys(log) == ""
 
 
@@ -320,7 +320,7 @@ def test_compact_and_delete(cleaning: Cleaning) -> None:
     assert keys(log) == "abcabcabcabcxyz", "the cleaner does its retention"
     cleaning.pass_over()
     assert keys(log) == "abcxyz"
-    cleaning.lab.clock.advance(62_000)
+    cleaning.harness.clock.advance(62_000)
     cleaning.write(log, "new", size=1)
     cleaning.pass_over()
     assert keys(log) == "new"
@@ -335,8 +335,8 @@ def test_segments_below_the_log_start_of_compacted_logs_are_deleted(cleaning: Cl
     assert log.segments[0].base_offset == 6
 
 
-def test_a_disabled_cleaner_does_nothing(lab: Lab) -> None:
-    cleaning = Cleaning(lab, settings=SETTINGS._replace(is_enabled=False))
+def test_a_disabled_cleaner_does_nothing(harness: LogHarness) -> None:
+    cleaning = Cleaning(harness, settings=SETTINGS._replace(is_enabled=False))
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
     cleaning.pass_over()
@@ -373,33 +373,33 @@ def _stop(cleaning: Cleaning) -> None:
 
 @pytest.mark.parametrize("event", [_delete, _delete_and_create, _cut, _cut_all, _fail, _stop])
 @pytest.mark.parametrize("steps", [0, 1, 2])
-def test_changes_of_a_log_end_its_pass(lab: Lab, event: Callable[[Cleaning], None], steps: int) -> None:
+def test_changes_of_a_log_end_its_pass(harness: LogHarness, event: Callable[[Cleaning], None], steps: int) -> None:
     thread = DeferredIo()
-    cleaning = Cleaning(lab, {"internal.segment.bytes": 600, "segment.index.bytes": 0}, thread=thread)
+    cleaning = Cleaning(harness, {"internal.segment.bytes": 600, "segment.index.bytes": 0}, thread=thread)
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
-    lab.clock.advance(1)
+    harness.clock.advance(1)
     for _ in range(steps):
         thread.run_one()
-        lab.clock.advance(1)
+        harness.clock.advance(1)
     assert list(cleaning.cleaner.in_progress) == [("t", 0)]
     event(cleaning)
     thread.run_all()
     if event is not _fail:
-        lab.clock.advance(1)
+        harness.clock.advance(1)
         thread.run_all()
     assert not cleaning.cleaner.in_progress and not cleaning.cleaner.uncleanable
     assert cleaning.cleaner.metrics.runs == 0
     gc.collect()  # nothing of the old pass may reappear
-    left = [d for d in lab.disk.list_directory("/data") if d.startswith("t-0")]
-    assert not [name for d in left for name in lab.disk.list_directory(f"/data/{d}") if name.endswith(".cleaned")]
+    left = [d for d in harness.disk.list_directory("/data") if d.startswith("t-0")]
+    assert not [name for d in left for name in harness.disk.list_directory(f"/data/{d}") if name.endswith(".cleaned")]
     if event is _delete_and_create:
         assert keys(cleaning.log()) == "ABCABCABC"
-        lab.clock.advance(1000)
+        harness.clock.advance(1000)
         gc.collect()
         for _ in range(20):
             thread.run_all()
-            lab.clock.advance(1)
+            harness.clock.advance(1)
         assert cleaning.cleaner.metrics.runs == 1 and keys(cleaning.log()) == "CABC"
     if event in (_cut, _cut_all):
         assert keys(log) == ("" if event is _cut_all else {0: "abcab", 1: "cab", 2: "b"}[steps])
@@ -412,17 +412,17 @@ def test_a_truncation_lowers_the_cleaners_checkpoint(cleaning: Cleaning) -> None
     cleaning.pass_over()
     log.truncate_to(10)
     assert cleaning.cleaner.offsets["t", 0] == 10
-    assert cleaning.lab.disk.read(OFFSETS) == b"0\n1\nt 0 10\n"
+    assert cleaning.harness.disk.read(OFFSETS) == b"0\n1\nt 0 10\n"
 
 
-def test_an_older_checkpoint_does_not_replace_that_of_a_truncation(lab: Lab) -> None:
+def test_an_older_checkpoint_does_not_replace_that_of_a_truncation(harness: LogHarness) -> None:
     thread = DeferredIo()
-    lab.flusher = flusher = DeferredIo()
-    cleaning = Cleaning(lab, thread=thread)
+    harness.flusher = flusher = DeferredIo()
+    cleaning = Cleaning(harness, thread=thread)
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
     for _ in range(20):
-        lab.clock.advance(1000)
+        harness.clock.advance(1000)
         if cleaning.cleaner.offsets:
             break
         flusher.run_all()
@@ -432,7 +432,7 @@ def test_an_older_checkpoint_does_not_replace_that_of_a_truncation(lab: Lab) -> 
     log.truncate_to(10)
     thread.run_all()
     flusher.run_all()
-    assert lab.disk.read(OFFSETS) == b"0\n1\nt 0 10\n"
+    assert harness.disk.read(OFFSETS) == b"0\n1\nt 0 10\n"
 
 
 def test_the_checkpoint_waits_for_synced_names(cleaning: Cleaning, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -440,7 +440,7 @@ def test_the_checkpoint_waits_for_synced_names(cleaning: Cleaning, monkeypatch: 
     cleaning.write(cleaning.log(), "abcabcabcabcxyz")
     told: list[dict[tuple[str, int], int]] = []
     monkeypatch.setattr(
-        cleaning.lab.disk,
+        cleaning.harness.disk,
         "fsync_directory",
         lambda path: path == "/data/t-0" and told.append(dict(cleaning.cleaner.offsets)),
     )
@@ -453,26 +453,26 @@ def test_a_deleted_partition_is_forgotten(cleaning: Cleaning) -> None:
     cleaning.write(cleaning.log(), "abcabcabcabcxyz")
     cleaning.pass_over()
     cleaning.dirs.delete("t", 0)
-    assert cleaning.lab.disk.read(OFFSETS) == b"0\n0\n"
+    assert cleaning.harness.disk.read(OFFSETS) == b"0\n0\n"
     log = cleaning.log()
     cleaning.write(log, "defdefdefdefxyz")
     cleaning.pass_over()
     assert keys(log) == "defxyz"
 
 
-def test_retention_skips_a_log_that_is_being_cleaned(lab: Lab) -> None:
+def test_retention_skips_a_log_that_is_being_cleaned(harness: LogHarness) -> None:
     thread = DeferredIo()
-    cleaning = Cleaning(lab, thread=thread)
+    cleaning = Cleaning(harness, thread=thread)
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
-    lab.clock.advance(1)
+    harness.clock.advance(1)
     log.configure(LogConfig(cleaning.config | {"cleanup.policy": "delete", "retention.ms": 0}))
-    cleaning.dirs.check_retention(lab.clock.time_ms() + 10)
+    cleaning.dirs.check_retention(harness.clock.time_ms() + 10)
     assert len(log.segments) == 5
     for _ in range(9):
         thread.run_all()
-        lab.clock.advance(1)
-    cleaning.dirs.check_retention(lab.clock.time_ms() + 10)
+        harness.clock.advance(1)
+    cleaning.dirs.check_retention(harness.clock.time_ms() + 10)
     assert keys(log) == ""
 
 
@@ -486,7 +486,7 @@ def test_other_logs_are_cleaned_if_one_cannot_be(cleaning: Cleaning) -> None:
     file = bad.segments[1].file
     file.pwrite(b"?", bad.segments[1].size - 20)
     held = [bytes(segment.peek(0, segment.size)) for segment in bad.segments]
-    cleaning.lab.clock.advance(5000)
+    cleaning.harness.clock.advance(5000)
     assert keys(good) == "abcxyz"
     assert list(cleaning.cleaner.uncleanable) == [("bad", 0)]
     assert [bytes(segment.peek(0, segment.size)) for segment in bad.segments] == held
@@ -504,7 +504,7 @@ def test_other_logs_are_cleaned_if_one_cannot_be_measured(cleaning: Cleaning) ->
     bad.configure(LogConfig(cleaning.config | {"max.compaction.lag.ms": 60_000}))
     bad.segments[1].rolling_timestamp = None  # as after a restart
     bad.segments[1].file.truncate(10)
-    cleaning.lab.clock.advance(5000)
+    cleaning.harness.clock.advance(5000)
     assert keys(good) == "abcxyz"
     metrics = cleaning.cleaner.metrics
     assert (metrics.dead_thread_count, metrics.uncleanable_partitions_count) == (0, {"/data": 1})
@@ -517,7 +517,7 @@ def test_an_error_of_the_disk_takes_the_directory_offline(cleaning: Cleaning, mo
     def refuse(path: str, time_ms: int) -> None:
         raise OSError(5, "Input/output error", path)
 
-    monkeypatch.setattr(cleaning.lab.disk, "set_modified_ms", refuse)
+    monkeypatch.setattr(cleaning.harness.disk, "set_modified_ms", refuse)
     cleaning.pass_over()
     assert log.log_dir.failure is not None
 
@@ -525,24 +525,24 @@ def test_an_error_of_the_disk_takes_the_directory_offline(cleaning: Cleaning, mo
 # -- settings --
 
 
-def test_settings_change_live(lab: Lab) -> None:
+def test_settings_change_live(harness: LogHarness) -> None:
     waits: list[float] = []
-    cleaning = Cleaning(lab, wait=waits.append)
+    cleaning = Cleaning(harness, wait=waits.append)
     cleaning.cleaner.reconfigure(SETTINGS)
     assert cleaning.threads == ["klamm-cleaner-0"], "nothing has changed"
     cleaning.cleaner.reconfigure(SETTINGS._replace(threads=2, backoff_ms=400, io_bytes_per_second_max=100.0))
     assert cleaning.threads[1:] == ["klamm-cleaner-0", "klamm-cleaner-1"]
-    lab.clock.advance(0)  # the threads find nothing to do
+    harness.clock.advance(0)  # the threads find nothing to do
     log = cleaning.log()
     cleaning.write(log, "abcabcabcabcxyz")
-    lab.clock.advance(399)
+    harness.clock.advance(399)
     assert keys(log) == "abcabcabcabcxyz"
-    lab.clock.advance(1)
+    harness.clock.advance(1)
     assert keys(log) == "abcxyz"
     assert waits and min(waits) > 1, "thousands of bytes at 100 a second"
     cleaning.cleaner.close()
     cleaning.dirs.directories[0].release()  # cancels the delayed deletes
-    assert lab.clock.pending == 0
+    assert harness.clock.pending == 0
 
 
 def test_a_cleaner_that_dies_is_counted_and_replaced_by_a_change(
@@ -574,28 +574,28 @@ def test_a_map_without_room_for_a_key_stops_the_cleaners(cleaning: Cleaning) -> 
     assert keys(log) == "abcxyz"
 
 
-def test_checkpoints_of_other_directories_are_ignored(lab: Lab) -> None:
-    first = Cleaning(lab, paths=("/data", "/more"))
+def test_checkpoints_of_other_directories_are_ignored(harness: LogHarness) -> None:
+    first = Cleaning(harness, paths=("/data", "/more"))
     first.log()
     first.dirs.close()
-    checkpoint.write_offsets(lab.disk, "/more/cleaner-offset-checkpoint", {("t", 0): 5, ("gone", 1): 3})
-    assert Cleaning(lab, paths=("/data", "/more")).cleaner.offsets == {}
+    checkpoint.write_offsets(harness.disk, "/more/cleaner-offset-checkpoint", {("t", 0): 5, ("gone", 1): 3})
+    assert Cleaning(harness, paths=("/data", "/more")).cleaner.offsets == {}
 
 
-def test_a_truncation_before_the_cleaners_start_keeps_the_checkpoint(lab: Lab) -> None:
+def test_a_truncation_before_the_cleaners_start_keeps_the_checkpoint(harness: LogHarness) -> None:
     """Followers truncate their logs while the broker registers."""
-    first = Cleaning(lab)
+    first = Cleaning(harness)
     for topic in ("t", "u"):
         first.write(first.log(topic), "abcabcabcabcxyz")
     first.pass_over()
     first.pass_over()
     assert first.cleaner.offsets == {("t", 0): 12, ("u", 0): 12}
     first.dirs.close()
-    dirs = lab.dirs()
+    dirs = harness.dirs()
     dirs.open()
     dirs.load(lambda _: LogConfig(CONFIG))
     cleaner = dirs.cleaner = LogCleaner(dirs, SETTINGS, lambda _: InlineIo())
     dirs.logs["t", 0].truncate_to(10, wait=False)
-    assert lab.disk.read(OFFSETS) == b"0\n2\nt 0 10\nu 0 12\n"
+    assert harness.disk.read(OFFSETS) == b"0\n2\nt 0 10\nu 0 12\n"
     cleaner.start()
     assert cleaner.offsets == {("t", 0): 10, ("u", 0): 12}

@@ -12,7 +12,7 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.swap import finish_swaps
 from tests.log.cleaner.test_runs import TOPIC_ID, Cleaning, keys
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 DIR = "/data/t-0"
 
@@ -51,10 +51,10 @@ class StoppingDisk(MemoryDisk):
 CONFIG: dict[str, Any] = {"internal.segment.bytes": 1000}
 
 
-def _prepared(lab: Lab) -> Cleaning:
+def _prepared(harness: LogHarness) -> Cleaning:
     """A log whose first segments are so small that they become one, with more than one group."""
-    lab.disk = StoppingDisk()
-    cleaning = Cleaning(lab, CONFIG)
+    harness.disk = StoppingDisk()
+    cleaning = Cleaning(harness, CONFIG)
     log = cleaning.log()
     cleaning.write(log, "aaabaacaab", size=60)
     log.configure(LogConfig(cleaning.config | {"internal.segment.bytes": 300}))
@@ -67,11 +67,11 @@ def _names(disk: MemoryDisk) -> list[str]:
     return disk.list_directory(DIR)
 
 
-def _restarted(lab: Lab) -> tuple[str, str]:
+def _restarted(harness: LogHarness) -> tuple[str, str]:
     """What a consumer reads after a start, which must remove all unfinished files, and after another pass."""
-    again = Cleaning(lab, CONFIG)
+    again = Cleaning(harness, CONFIG)
     log = again.log()
-    assert not [name for name in _names(lab.disk) if name.endswith((".cleaned", ".swap", ".deleted"))]
+    assert not [name for name in _names(harness.disk) if name.endswith((".cleaned", ".swap", ".deleted"))]
     expected = 0
     for segment in log.segments:
         for batch in records.batches(bytes(segment.peek(0, segment.size))):
@@ -86,17 +86,17 @@ def _restarted(lab: Lab) -> tuple[str, str]:
     return found, complete
 
 
-def test_a_stop_at_every_point(lab: Lab) -> None:
-    cleaning = _prepared(lab)
+def test_a_stop_at_every_point(harness: LogHarness) -> None:
+    cleaning = _prepared(harness)
     before = keys(cleaning.log())
     assert before == "aaabaacaababcabcabdxyz"
     cleaning.pass_over()
     after = keys(cleaning.log())
     stops, readings = 0, set()
     while True:
-        lab = Lab()
-        cleaning = _prepared(lab)
-        disk = lab.disk
+        harness = LogHarness()
+        cleaning = _prepared(harness)
+        disk = harness.disk
         disk.left = stops
         try:
             cleaning.pass_over()
@@ -104,7 +104,7 @@ def test_a_stop_at_every_point(lab: Lab) -> None:
             pass
         finished, disk.left = disk.left > 0, None
         cleaning.dirs.release()
-        found, complete = _restarted(lab)
+        found, complete = _restarted(harness)
         readings.add(found)
         # Every state is the old log with some compacted groups of segments, without a loss.
         assert complete == after
@@ -120,8 +120,8 @@ def _file(disk: MemoryDisk, name: str, data: bytes = b"") -> None:
     disk.write_atomic(f"{DIR}/{name}", data)
 
 
-def _batch(lab: Lab, base: int, count: int = 1) -> bytes:
-    data = lab.batch(count)
+def _batch(harness: LogHarness, base: int, count: int = 1) -> bytes:
+    data = harness.batch(count)
     records.place(data, base, 0)
     return bytes(data)
 
@@ -143,18 +143,18 @@ def _batch(lab: Lab, base: int, count: int = 1) -> bytes:
     ids=["nothing", "cleaned", "half swap", "swap", "half replaced", "log renamed", "next group", "split", "snapshots",
          "others"],
 )  # fmt: skip
-def test_a_start_completes_or_removes_unfinished_files(lab: Lab, names: list[str], left: list[str]) -> None:
+def test_a_start_completes_or_removes_unfinished_files(harness: LogHarness, names: list[str], left: list[str]) -> None:
     def full(name: str) -> str:
         return f"{int(name[0]):020d}{name[1:]}" if name[0].isdigit() else name
 
-    disk = lab.disk
+    disk = harness.disk
     disk.make_directory(DIR)
     for name in names:
         data = b"old"
         if name == "0.log.swap":
-            data = _batch(lab, 0) + _batch(lab, 2, 5)  # up to offset 6
+            data = _batch(harness, 0) + _batch(harness, 2, 5)  # up to offset 6
         elif name.endswith(".log.swap"):
-            data = _batch(lab, int(name[0]))
+            data = _batch(harness, int(name[0]))
         _file(disk, full(name), data)
     found = finish_swaps(disk, DIR, disk.list_directory(DIR))
     assert found == disk.list_directory(DIR) == sorted(full(name) for name in left)
@@ -162,8 +162,8 @@ def test_a_start_completes_or_removes_unfinished_files(lab: Lab, names: list[str
         assert disk.size(f"{DIR}/{full('0.log')}") > 3, "the cleaned segment, not the old one"
 
 
-def test_a_swap_that_crashed_is_read_by_a_start(lab: Lab) -> None:
-    cleaning = Cleaning(lab)
+def test_a_swap_that_crashed_is_read_by_a_start(harness: LogHarness) -> None:
+    cleaning = Cleaning(harness)
     log = cleaning.log()
     cleaning.write(log, "aabb")
     segment = log.segments[0]
@@ -171,9 +171,9 @@ def test_a_swap_that_crashed_is_read_by_a_start(lab: Lab) -> None:
     last = [bytes(batch.view) for batch in records.batches(data)][-1]
     cleaning.dirs.close()
     stem = f"{DIR}/{0:020d}"
-    lab.disk.write_atomic(f"{stem}.log.swap", last)
-    lab.disk.write_atomic(f"{stem}.index.swap", b"")
-    lab.disk.write_atomic(f"{stem}.timeindex.swap", b"")
-    again = Cleaning(lab)
+    harness.disk.write_atomic(f"{stem}.log.swap", last)
+    harness.disk.write_atomic(f"{stem}.index.swap", b"")
+    harness.disk.write_atomic(f"{stem}.timeindex.swap", b"")
+    again = Cleaning(harness)
     assert keys(again.log()) == "bb"
     assert again.log().topic_id == TOPIC_ID

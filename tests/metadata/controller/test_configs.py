@@ -32,12 +32,12 @@ def image(elr: int = 1, **configs: str) -> MetadataImage:
     return delta.build(1, 1)
 
 
-def decide(lab: Any, state: MetadataImage, *configs: tuple[str, int, str | None], where: Any = (2, "a")) -> Any:
+def decide(harness: Any, state: MetadataImage, *configs: tuple[str, int, str | None], where: Any = (2, "a")) -> Any:
     rows = [Row.AlterableConfig(name=n, config_operation=op, value=v) for n, op, v in configs]
     request = IncrementalAlterConfigsRequest(
         resources=[Row(resource_type=where[0], resource_name=where[1], configs=rows)], validate_only=False
     )
-    return do_at_once(ConfigControl(lambda: state, lab.rules).incremental_alter(request))
+    return do_at_once(ConfigControl(lambda: state, harness.rules).incremental_alter(request))
 
 
 def written(decision: Any) -> list[tuple[str, str | None]]:
@@ -57,18 +57,18 @@ def written(decision: Any) -> list[tuple[str, str | None]]:
         ({}, (DELETE, None), []),
     ],
 )
-def test_operations(lab: Any, now: dict[str, str], change: tuple[int, str | None], expected: Any) -> None:
-    decision = decide(lab, image(**now), ("cleanup.policy", *change))
+def test_operations(harness: Any, now: dict[str, str], change: tuple[int, str | None], expected: Any) -> None:
+    decision = decide(harness, image(**now), ("cleanup.policy", *change))
     assert decision.response.responses[0].error_code == errors.NONE
     assert written(decision) == expected
 
 
-def test_an_unknown_operation_fails_and_the_controller_continues(lab: Any) -> None:
-    decision = decide(lab, image(), ("retention.ms", 9, "1"))
+def test_an_unknown_operation_fails_and_the_controller_continues(harness: Any) -> None:
+    decision = decide(harness, image(), ("retention.ms", 9, "1"))
     assert decision.response.responses[0].error_code == errors.INVALID_REQUEST and not decision.records
 
 
-def test_an_invalid_key_affects_only_its_resource(lab: Any) -> None:
+def test_an_invalid_key_affects_only_its_resource(harness: Any) -> None:
     good = Row(
         resource_type=BROKER_RESOURCE,
         resource_name="",
@@ -83,20 +83,20 @@ def test_an_invalid_key_affects_only_its_resource(lab: Any) -> None:
         ],
     )
     request = IncrementalAlterConfigsRequest(resources=[bad, good], validate_only=False)
-    decision = do_at_once(ConfigControl(image, lab.rules).incremental_alter(request))
+    decision = do_at_once(ConfigControl(image, harness.rules).incremental_alter(request))
     assert [r.error_code for r in decision.response.responses] == [errors.INVALID_CONFIG, errors.NONE]  # type: ignore[union-attr]
     assert written(decision) == [("x", "1")]
 
 
 @pytest.mark.parametrize(("elr", "types"), [(1, [m.ConfigRecord, m.ClearElrRecord]), (0, [m.ConfigRecord])])
-def test_a_new_minimum_clears_the_elr(lab: Any, elr: int, types: Any) -> None:
-    decision = decide(lab, image(elr), ("min.insync.replicas", SET, "2"))
+def test_a_new_minimum_clears_the_elr(harness: Any, elr: int, types: Any) -> None:
+    decision = decide(harness, image(elr), ("min.insync.replicas", SET, "2"))
     assert [type(record) for record in decision.records] == types
 
 
 @pytest.mark.parametrize("name", ["", "1"])
-def test_brokers_can_have_a_minimum_without_elr(lab: Any, name: str) -> None:
-    decision = decide(lab, image(0), ("min.insync.replicas", DELETE, None), where=(BROKER_RESOURCE, name))
+def test_brokers_can_have_a_minimum_without_elr(harness: Any, name: str) -> None:
+    decision = decide(harness, image(0), ("min.insync.replicas", DELETE, None), where=(BROKER_RESOURCE, name))
     assert decision.response.responses[0].error_code == errors.NONE
 
 
@@ -104,18 +104,18 @@ def test_brokers_can_have_a_minimum_without_elr(lab: Any, name: str) -> None:
     ("name", "code"),
     [("", 0), ("1", 0), ("3", 0), ("2", errors.BROKER_ID_NOT_REGISTERED), ("x", errors.INVALID_REQUEST)],
 )
-def test_only_nodes_that_are_registered_have_configs(lab: Any, name: str, code: int) -> None:
-    decision = decide(lab, image(), ("log.retention.ms", SET, "2"), where=(BROKER_RESOURCE, name))
+def test_only_nodes_that_are_registered_have_configs(harness: Any, name: str, code: int) -> None:
+    decision = decide(harness, image(), ("log.retention.ms", SET, "2"), where=(BROKER_RESOURCE, name))
     assert decision.response.responses[0].error_code == code and bool(decision.records) == (code == 0)
 
 
 @pytest.mark.parametrize(("more", "code"), [("b" * 2766, errors.NONE), ("b" * 2767, errors.INVALID_CONFIG)])
-def test_a_value_has_at_most_32767_characters(lab: Any, more: str, code: int) -> None:
-    decision = decide(lab, image(cleanup_policy="a" * 30_000), ("cleanup.policy", APPEND, more))
+def test_a_value_has_at_most_32767_characters(harness: Any, more: str, code: int) -> None:
+    decision = decide(harness, image(cleanup_policy="a" * 30_000), ("cleanup.policy", APPEND, more))
     assert decision.response.responses[0].error_code == code
 
 
-def test_a_replacement_deletes_other_keys(lab: Any) -> None:
+def test_a_replacement_deletes_other_keys(harness: Any) -> None:
     row = AlterConfigsRequest.AlterConfigsResource
     request = AlterConfigsRequest(
         resources=[
@@ -124,27 +124,27 @@ def test_a_replacement_deletes_other_keys(lab: Any) -> None:
         validate_only=False,
     )
     state = image(segment_ms="1", retention_ms="1")
-    decision = do_at_once(ConfigControl(lambda: state, lab.rules).legacy_alter(request))
+    decision = do_at_once(ConfigControl(lambda: state, harness.rules).legacy_alter(request))
     assert written(decision) == [("retention.ms", "2"), ("segment.ms", None)]
 
 
 @pytest.mark.parametrize(("level", "code"), [(29, errors.INVALID_CONFIG), (30, errors.NONE)])
 @pytest.mark.parametrize("change", [(SET, "/data"), (DELETE, None)])
 def test_cordoned_directories_require_their_level(
-    lab: Any, level: int, code: int, change: tuple[int, str | None]
+    harness: Any, level: int, code: int, change: tuple[int, str | None]
 ) -> None:
     delta = MetadataDelta(EMPTY)
     delta.apply(m.FeatureLevelRecord(name="metadata.version", feature_level=level))
     delta.apply(BROKER_1)
-    [result] = decide(lab, delta.build(1, 1), ("cordoned.log.dirs", *change), where=(4, "1")).response.responses
+    [result] = decide(harness, delta.build(1, 1), ("cordoned.log.dirs", *change), where=(4, "1")).response.responses
     assert result.error_code == code
     if code:
         assert result.error_message.endswith("it requires metadata.version >= 4.3-IV0")
 
 
-def test_a_value_is_measured_in_bytes(lab: Any) -> None:
+def test_a_value_is_measured_in_bytes(harness: Any) -> None:
     """A record with a longer value cannot be encoded."""
     state = image()
-    decision = decide(lab, state, ("cleanup.policy", SET, "\N{LATIN SMALL LETTER E WITH ACUTE}" * 20_000))
+    decision = decide(harness, state, ("cleanup.policy", SET, "\N{LATIN SMALL LETTER E WITH ACUTE}" * 20_000))
     assert decision.response.responses[0].error_code == errors.INVALID_CONFIG
     assert "maximum value size of 32767 bytes" in decision.response.responses[0].error_message

@@ -1,4 +1,4 @@
-"""Replays tests/data/controller_records/stories: klamm's controller must write the same records as Kafka's.
+"""Replays tests/data/controller_records/scenarios: klamm's controller must write the same records as Kafka's.
 
 Before each step the controller is given Kafka's log up to that point, so that one difference does not cause others.
 """
@@ -31,7 +31,7 @@ from klamm.metadata.record_codec import TYPES, record_version
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
 
-DATA = Path(__file__).parents[2] / "data" / "controller_records" / "stories"
+DATA = Path(__file__).parents[2] / "data" / "controller_records" / "scenarios"
 CLASSES = {cls.__name__: cls for cls in TYPES.values()}
 Json = dict[str, Any]
 Row = tuple[str, int, str]
@@ -206,9 +206,9 @@ def differences(steps: Sequence[Json]) -> dict[str, str]:
     return found
 
 
-@pytest.mark.parametrize("story", sorted(path.stem for path in DATA.glob("*.json")))
-def test_klamm_decides_like_kafka(story: str) -> None:
-    steps = json.loads((DATA / f"{story}.json").read_text(encoding="utf-8"))
+@pytest.mark.parametrize("scenario", sorted(path.stem for path in DATA.glob("*.json")))
+def test_klamm_decides_like_kafka(scenario: str) -> None:
+    steps = json.loads((DATA / f"{scenario}.json").read_text(encoding="utf-8"))
     found = differences(steps)
     unknown = [told for name, told in found.items() if name not in KNOWN]
     assert not unknown, "\n".join(unknown)

@@ -27,7 +27,7 @@ GROWN = CreatePartitionsRequest.CreatePartitionsTopic
 
 
 @pytest.fixture
-def controller(lab: Any) -> Controller:
+def controller(harness: Any) -> Controller:
     """One broker that leads topics of one partition."""
     delta = MetadataDelta(EMPTY)
     delta.apply(m.FeatureLevelRecord(name="metadata.version", feature_level=30))
@@ -43,7 +43,7 @@ def controller(lab: Any) -> Controller:
             )
         )
     settings = ControllerSettings(1, "c", TopicDefaults(), {}, 9000, None)
-    return Controller(settings, delta.build(1, 1), lab.rules, lambda: 2, SeededEntropy(1), quorum=None)  # type: ignore[arg-type]
+    return Controller(settings, delta.build(1, 1), harness.rules, lambda: 2, SeededEntropy(1), quorum=None)  # type: ignore[arg-type]
 
 
 def altered(number: int) -> ALTERED:

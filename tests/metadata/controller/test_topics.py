@@ -45,10 +45,10 @@ def broker(broker_id: int, **fields: Any) -> m.RegisterBrokerRecord:
 
 
 @pytest.fixture
-def control(lab: Any) -> Any:
+def control(harness: Any) -> Any:
     def make(state: MetadataImage, **defaults: int) -> TopicControl:
-        configs = ConfigControl(lambda: state, lab.rules)
-        return AtOnce(lambda: state, configs, lab.rules, TopicDefaults(**defaults), 1, SeededEntropy(5))
+        configs = ConfigControl(lambda: state, harness.rules)
+        return AtOnce(lambda: state, configs, harness.rules, TopicDefaults(**defaults), 1, SeededEntropy(5))
 
     return make
 

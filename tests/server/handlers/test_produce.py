@@ -21,21 +21,21 @@ from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
 from klamm.server.replication.partition import Partition
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 TOPIC_ID = b"t" * 16
 OTHER_ID = b"o" * 16
 NAMES = ["t", "ß" * 40, "n" * 126, "n" * 127]
 Asked = ProduceRequest.TopicProduceData
 AskedPartition = Asked.PartitionProduceData
-BATCH = bytes(Lab().batch(3))
+BATCH = bytes(LogHarness().batch(3))
 BATCHES = [
     BATCH,
-    bytes(Lab().batch(1, producer_id=7, producer_epoch=0, base_sequence=0)),
-    bytes(Lab().batch(1, producer_id=7, producer_epoch=0, base_sequence=5)),
-    bytes(Lab().batch(1, size=20_000)),
-    bytes(Lab().batch(1, size=300_000)),
-    bytes(Lab().batch(1, timestamp=1 << 60)),
+    bytes(LogHarness().batch(1, producer_id=7, producer_epoch=0, base_sequence=0)),
+    bytes(LogHarness().batch(1, producer_id=7, producer_epoch=0, base_sequence=5)),
+    bytes(LogHarness().batch(1, size=20_000)),
+    bytes(LogHarness().batch(1, size=300_000)),
+    bytes(LogHarness().batch(1, timestamp=1 << 60)),
     BATCH[:-1] + b"?",
     BATCH[:30],
     BATCH + BATCH,
@@ -47,7 +47,7 @@ BATCHES = [
 class Replicas:
     """One partition, 0, which is found under every name of NAMES and one id."""
 
-    def __init__(self, harness: Lab) -> None:
+    def __init__(self, harness: LogHarness) -> None:
         self.partition = Partition("t", TOPIC_ID, 0, harness.open(), 1, 4, [1], lambda _: None)
         self.partition.log.configure(LogConfig({"max.message.bytes": 400_000}))
 
@@ -69,7 +69,7 @@ class Served:
     """One broker, with its responses and the contents of its log."""
 
     def __init__(self, by_hand: bool) -> None:
-        harness = Lab()
+        harness = LogHarness()
         ports = {
             "replicas": Replicas(harness),
             "clock": harness.clock,

@@ -22,7 +22,7 @@ from klamm.server.handlers import produce
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.partition import Partition
 from tests.deferred_io import DeferredIo
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 from tests.loop_watchdog import LoopWatchdog
 
 TOPIC_ID = b"t" * 16
@@ -32,7 +32,7 @@ class Served:
     """One partition of a broker. The test runs the jobs of its thread."""
 
     def __init__(self, config: dict[str, Any] | None = None) -> None:
-        self.harness = Lab()
+        self.harness = LogHarness()
         self.thread = DeferredIo()
         self.partition = Partition("t", TOPIC_ID, 0, self.harness.open(config), 1, 4, [1], lambda _: None)
         self.wakes = 0

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.server.replication.partition import Partition
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 
 def test_a_single_in_sync_replica_commits_its_whole_log() -> None:
-    harness = Lab()
+    harness = LogHarness()
     harness.append(harness.open(), harness.batch(5))
     # The checkpoint of the high watermark is older than the log end.
     log = harness.open(high_watermark=2)
@@ -18,7 +18,7 @@ def test_a_single_in_sync_replica_commits_its_whole_log() -> None:
 
 
 def test_a_write_that_ends_after_the_leadership_is_not_acknowledged() -> None:
-    harness = Lab()
+    harness = LogHarness()
     log = harness.open()
     partition = Partition("t", b"\1" * 16, 0, log, leader_id=1, leader_epoch=1, isr=[1], wake_later=lambda _: None)
     partition.resign()

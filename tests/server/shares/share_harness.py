@@ -15,7 +15,7 @@ from klamm.server.shares.share_group_settings import ShareGroupSettings
 from klamm.server.shares.share_partition import ShareDependencies, SharePartition
 from klamm.server.shares.share_sessions import ConnectionKey, Member, ShareSession
 from klamm.server.shares.waiting_share_fetch import WaitingShareFetch
-from tests.log.conftest import Lab
+from tests.log.conftest import LogHarness
 
 TOPIC_ID = b"\x01" * 16
 LOCK_MS = 30000
@@ -54,7 +54,7 @@ class Leader:
 
     def compact(self, data: Iterable[bytes]) -> None:
         """Replace the log with one that has these batches."""
-        self.log = Lab().open()
+        self.log = LogHarness().open()
         self.append(data)
 
     def append(self, data: Iterable[bytes]) -> None:
@@ -85,7 +85,7 @@ class ShareHarness:
     """One group that reads a partition for each list of batches."""
 
     def __init__(self, *logs: Iterable[bytes], **settings: Any) -> None:
-        self.clock = Lab().clock
+        self.clock = LogHarness().clock
         self.settings = ShareGroupSettings(LOCK_MS, 5, 2000, 0, True, "earliest", "", False)._replace(**settings)
         self.leaders = [Leader(index, data) for index, data in enumerate(logs)]
         self.leader = self.leaders[0]
