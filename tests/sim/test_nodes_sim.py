@@ -20,7 +20,7 @@ import pytest
 
 from klamm.kproto.formats.metadata_records import ConfigRecord
 from klamm.kproto.schema import Message
-from klamm.metadata import snapshots
+from klamm.metadata.image import snapshot_records
 from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
 from tests.sim.nodes_bugs import INJECTED_BUGS, injected_bug, layout_of
@@ -88,12 +88,12 @@ def test_nodes_that_were_away_fetch_snapshots() -> None:
 
 @pytest.mark.soak
 def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    usual = snapshots.image_records
+    usual = snapshot_records.image_records
 
     def without_configs(image: MetadataImage) -> Iterator[Message]:
         return (record for record in usual(image) if not isinstance(record, ConfigRecord))
 
-    monkeypatch.setattr(snapshots, "image_records", without_configs)
+    monkeypatch.setattr(snapshot_records, "image_records", without_configs)
     found = nodes.failing(range(1, 21), nodes.LAYOUTS["3"], nodes.SNAPSHOTS)
     print(found)
     assert found is not None

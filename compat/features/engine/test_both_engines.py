@@ -102,6 +102,7 @@ def test_a_topic_is_created_once(cluster, repetition):
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_waits_for_a_group_and_expels(cluster, protocol):
     config = {"group.protocol": protocol, "auto.offset.reset": "latest"}
+    cluster.wait(group="g", members=0)  # Kafka first has to create and load __consumer_offsets
     with pytest.raises(ControlError, match="group g does not exist"):
         cluster.wait(group="g", timeout=0.3)
     with consuming(cluster, "g", **config) as first, consuming(cluster, "g", **config, **{"client.id": "b"}) as second:
