@@ -149,7 +149,9 @@ class LogConfig:
         self.is_compact = "compact" in self.cleanup_policy
         self.is_delete = "delete" in self.cleanup_policy
         self.max_segment_ms = self.segment_ms
-        """The maximum age of the active segment, which also respects `max.compaction.lag.ms`."""
+        """The maximum age of the active segment: `segment.ms`, or `max.compaction.lag.ms` if the topic is compacted and
+        that is lower.
+        """
         if self.is_compact and self.max_compaction_lag_ms > 0:
             self.max_segment_ms = min(self.segment_ms, self.max_compaction_lag_ms)
         self.is_log_append_time = self.message_timestamp_type == "LogAppendTime"

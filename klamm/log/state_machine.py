@@ -65,12 +65,11 @@ def bound(key: Hashable, command: Command | KeyedCommand) -> Command:
 class Decision(Generic[R, Rec]):
     """The result of a command: a response, the records that implement it, and timers to set or cancel.
 
-    `response` may be a Reply, for example for a member that waits for its group. It is awaited once the records are
-    committed. `settled(code)` is called with NONE when the records are committed, or with the error code if the log
-    refuses them, but never after the driver is closed. The driver executes any decision that `settled` returns.
-
-    If the records do not fit into one batch and `is_atomic` is False, they are split into several. `lasting_timers` are
-    set even if the log refuses the records.
+    - `response` may be a Reply, for example if a member waits for its group. It is awaited after the commit.
+    - `settled(code)` is called with NONE when the records are committed, or with an error code if the log refuses them.
+      It is never called after the driver is closed. If it returns a decision, the driver executes that.
+    - If `is_atomic` is False, records that do not fit into one batch are split into several batches.
+    - `lasting_timers` are set even if the log refuses the records.
     """
 
     __slots__ = ("is_atomic", "lasting_timers", "records", "response", "settled", "timers")
@@ -134,11 +133,12 @@ class _Parked(NamedTuple):
 
 
 class Driver(Generic[Rec]):
-    """Runs a state machine on a log: appends records, applies them, and delays each response until they are committed.
-
-    A response without records also waits, for the uncommitted records that its command may have read. With
-    `timeout_ms`, no response waits longer than that. After a timeout the records stay applied, and may still be
+    """Runs a state machine on a log: appends records, applies them, and delays each response until its records are
     committed.
+
+    A command that writes no records may still have read uncommitted state, so its response waits for the earlier
+    records. If `timeout_ms` is given, no response waits longer than that. After a timeout the records stay applied, and
+    may still be committed.
     """
 
     def __init__(
@@ -154,15 +154,19 @@ class Driver(Generic[Rec]):
     ) -> None:
         """Attach a state machine to its log.
 
-        `end_offset` is the offset after the records already replayed into `machine`, if that is beyond the high
-        watermark. `applied` is called after each batch is applied. `clock` is the real time, for `timeout_ms`.
-        `timer_clock` drives the machine's timers, and defaults to `clock`. `client_code` maps the driver's error codes
-        to those passed to `failed` in `execute`.
+        - `end_offset` is the offset up to which `machine` has replayed the log, if that is beyond the high watermark.
+        - `applied` is called after each batch is applied.
+        - `clock` is the real time, which is used for `timeout_ms`.
+        - `timer_clock` drives the machine's timers, and defaults to `clock`.
+        - `client_code` translates the driver's error codes before `execute` passes them to `failed`.
         """
         self._machine, self._log, self._clock, self._applied = machine, log, clock, applied
         self._end = log.high_watermark if end_offset is None else end_offset
         self._known_committed = -1
-        """`_end` when the high watermark was last seen to cover it."""
+        """The latest value of `_end` that is known to be committed.
+
+        It saves reading the high watermark for each command.
+        """
         self._timeout_ms, self._client_code = timeout_ms, client_code
         self._parked: deque[_Parked] = deque()
         self._expired = 0
@@ -179,10 +183,11 @@ class Driver(Generic[Rec]):
     def execute(
         self, command: Callable[[], Decision[R, Rec]], failed: Callable[[int], R] | None = None
     ) -> R | Reply[R]:
-        """Run `command` now. Returns its response, or a Reply. Raises KafkaError if the command or the log does.
+        """Run `command` now. Return its response, or a Reply if the response must wait.
 
-        If the driver is closed or the response times out (REQUEST_TIMED_OUT) while it is held back, the reply resolves
-        with `failed(code)`, or with a KafkaError.
+        Raises KafkaError if the command or the append fails. A waiting response fails if the driver is closed or the
+        wait times out (REQUEST_TIMED_OUT). The reply then resolves with `failed(code)`, or with a KafkaError if
+        `failed` is None.
         """
         if self._closed:
             raise KafkaError(self._closed)
@@ -216,7 +221,10 @@ class Driver(Generic[Rec]):
         return self._run(command)
 
     def continue_at(self, end_offset: int) -> None:
-        """Make responses wait for `end_offset`, after other code has appended and applied records up to there."""
+        """Make later responses wait until `end_offset` is committed.
+
+        Call this after appending and applying records without the driver.
+        """
         self._end = end_offset
 
     @property
@@ -333,7 +341,7 @@ class Driver(Generic[Rec]):
     # Replies. Their callbacks may run further commands, so they are resolved one by one after the current command.
 
     def _follow(self, reply: Reply[Any], response: Any) -> None:
-        """Resolve `reply` with `response`; if that is a pending Reply, when it is resolved."""
+        """Resolve `reply` with `response`. If `response` is itself a pending Reply, wait for its result first."""
         if isinstance(response, Reply):
             response.then(partial(self._resolve_soon, reply))
         else:

@@ -1,7 +1,7 @@
-"""The active controller on the quorum leader: runs commands, and sends their responses after the commit.
+"""The active controller, which runs on the quorum leader. It runs commands, and sends their responses after the commit.
 
-It is created once everything before its epoch is committed, and dropped when the epoch ends. The next leader then keeps
-or truncates the uncommitted records.
+It is created once all records of earlier epochs are committed, and discarded when its epoch ends. The next leader then
+keeps or truncates any uncommitted records.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ class LeaderLog:
 
 
 class QuorumLevel:
-    """The level of kraft.version, which is in the control records of the quorum. Implements `QuorumVersion`."""
+    """Reads and raises the level of kraft.version, which is stored in the quorum's control records.
+
+    Implements `QuorumVersion`.
+    """
 
     def __init__(self, log: MetadataLog) -> None:
         self._log = log
@@ -74,9 +77,10 @@ class QuorumLevel:
 
 
 class Activation(NamedTuple):
-    """The inputs for the first records of an epoch (see `activate`).
+    """The data from which a new active controller builds its first records (see `activate`).
 
-    `registration` is this controller's own. `is_first` is True if this process is starting up as the only voter.
+    `registration` is this controller's own registration. `is_first` is True if this process is starting up as the only
+    voter.
     """
 
     bootstrap: Sequence[Message]
@@ -87,7 +91,11 @@ class Activation(NamedTuple):
 
 
 class ActiveController:
-    """The controller for one leader epoch. `publish(delta, image)` precedes the responses of each committed batch."""
+    """The active controller for one leader epoch.
+
+    For each committed batch, it calls `publish(delta, image)` before it sends the responses that were waiting for that
+    batch.
+    """
 
     def __init__(
         self,

@@ -45,7 +45,10 @@ SUPPORTED: dict[str, VersionRange] = {
     TRANSACTION_VERSION: VersionRange(0, 2),
     ELR_VERSION: VersionRange(0, 1),
 }
-"""The features in the registration of a node. They are those of Kafka 4.4, whose nodes must be able to join."""
+"""The features and levels that a node lists in its registration.
+
+They are the same as in Kafka 4.4, so that Kafka nodes can join the cluster.
+"""
 
 VERSION_NAMES: dict[int, str] = {
     7: "3.3-IV3",
@@ -86,7 +89,7 @@ _DEFAULTS: Final[Mapping[str, tuple[tuple[int, int], ...]]] = {
     STREAMS_VERSION: ((29, 1),),
     TRANSACTION_VERSION: ((24, 2),),
 }
-"""For each feature, its steps as (minimum metadata.version, initial level in a new cluster)."""
+"""The default level of each feature in a new cluster, as pairs of (minimum metadata.version, feature level)."""
 
 DEPENDENCIES: Final[Mapping[tuple[str, int], Mapping[str, int]]] = {(ELR_VERSION, 1): {METADATA_VERSION: 23}}
 """(feature, level) -> the minimum levels of other features (KIP-1022)."""
@@ -106,7 +109,10 @@ def default_levels(metadata_version: int) -> dict[str, int]:
 
 
 def levels_of_new_cluster(chosen: Mapping[str, int]) -> dict[str, int]:
-    """Complete the `chosen` levels with the defaults for their metadata.version, or for the newest one."""
+    """Return the feature levels of a new cluster: the `chosen` levels, and defaults for the other features.
+
+    The defaults depend on the chosen metadata.version, or on the newest one if none is chosen.
+    """
     levels = {**default_levels(chosen.get(METADATA_VERSION, METADATA_VERSION_LATEST)), **chosen}
     return dict(sorted(levels.items(), key=lambda item: (item[0] != METADATA_VERSION, item[0])))
 
@@ -134,7 +140,9 @@ def is_lossless(metadata_version: int, other: int) -> bool:
 
 
 def unmet_dependency(name: str, level: int, levels: Mapping[str, int]) -> str | None:
-    """Return which dependency prevents a feature level, given the other `levels`, or None (KIP-1022)."""
+    """Return an error message if feature `name` at `level` depends on a level that is missing from `levels`, or None
+    (KIP-1022).
+    """
     for needed, needed_level in DEPENDENCIES.get((name, level), {}).items():
         if levels.get(needed, 0) < needed_level:
             return f"{name} could not be set to {level} because it depends on {needed} level {needed_level}"
@@ -168,11 +176,17 @@ def unsupported_level(levels: Mapping[str, int]) -> str | None:
 
 
 BOOTSTRAP: Final[Mapping[str, int]] = default_levels(METADATA_VERSION_LATEST)
-"""The levels that `kafka-storage format` of 4.4 finalizes, in its order. kraft.version is not a metadata record."""
+"""The feature levels that `kafka-storage format` of Kafka 4.4 finalizes, in the order in which it writes them.
+
+kraft.version is not included, because it is not stored in a metadata record.
+"""
 
 
 KLAMM_FEATURE: Final = "klamm"
-"""A pseudo-feature that tells klamm from Kafka. ApiVersions lists it only to clients named `ASKING_SOFTWARE`."""
+"""The name of a pseudo-feature by which a client can tell klamm from Kafka.
+
+ApiVersions lists it only if the client's software name is `ASKING_SOFTWARE`.
+"""
 ASKING_SOFTWARE: Final = "klamm-cluster"
 _LEAVING: Final = "klamm.leaving."
 

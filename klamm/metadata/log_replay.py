@@ -102,10 +102,11 @@ def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
 
 
 class ReplayedLog(NamedTuple):
-    """The metadata found on disk at startup. `snapshots` maps snapshot ids to sizes in bytes, oldest first.
+    """The metadata found on disk at startup.
 
-    `replay` has what is known to be committed. That is the newest snapshot, plus the whole log if this replica is the
-    only voter at the log end (`is_whole`).
+    `snapshots` maps snapshot ids to their sizes in bytes, oldest first. `replay` has the metadata that is known to be
+    committed. Normally that is only the newest snapshot. If this replica is the only voter at the log end, the whole
+    log counts as committed too, and `is_whole` is True.
     """
 
     replay: LogReplay
@@ -116,9 +117,10 @@ class ReplayedLog(NamedTuple):
 
 
 def _ends_after(snapshot_id: OffsetAndEpoch, log: PartitionLog) -> bool:
-    """Return whether the snapshot ends after the log, as when a crash truncated the log or interrupted its replacement.
+    """Return whether the snapshot ends after the log does.
 
-    As in Kafka, such a log is deleted, because the leader too may have only a snapshot for the missing part.
+    That happens if a crash has truncated the log, or has interrupted its replacement by the snapshot. As in Kafka, such
+    a log is deleted, because the leader may not have the missing records either, only a snapshot of them.
     """
     epoch = log.epochs.latest_epoch
     if epoch < 0:  # without records only the offset is known

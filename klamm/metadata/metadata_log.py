@@ -48,7 +48,10 @@ _logger = logging.getLogger(__name__)
 BATCH_SIZE_BYTES_MAX = 8 * 1024 * 1024
 """The largest batch that Kafka's voters accept."""
 RECORDS_PER_BATCH_MAX = 20_000
-"""About 2 MB for partitions with three replicas."""
+"""The maximum number of metadata records in one batch.
+
+That is about 2 MB of records for partitions with three replicas.
+"""
 
 
 def metadata_log_config(segment_bytes: int = 1 << 30, segment_ms: int = 604_800_000) -> LogConfig:
@@ -80,9 +83,9 @@ class ReplicaEffects(Protocol):
 
 
 class MetadataLog:
-    """The log and the Raft core. `replication` is None while this node is the only replica.
+    """The metadata log together with its Raft core. `replication` is None while this node is the only replica.
 
-    `fail(reason)` stops the node: a guarantee of Raft is violated, or the log cannot be read or written.
+    `fail(reason)` is called to stop the node if a Raft guarantee is violated, or if the log cannot be read or written.
     """
 
     def __init__(self, log: PartitionLog, raft: Raft, clock: Clock, fail: Callable[[str], None]) -> None:

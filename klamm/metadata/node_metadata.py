@@ -60,7 +60,10 @@ _RESIGN_TIMEOUT_MS = 2000.0
 
 
 class MetadataNode:
-    """This node's replica of the metadata. The caller opens `log_dirs` before, and closes them afterwards."""
+    """This node's replica of the metadata.
+
+    The caller must open `log_dirs` before using this object, and close them afterwards.
+    """
 
     def __init__(
         self,

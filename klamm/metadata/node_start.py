@@ -51,10 +51,11 @@ if TYPE_CHECKING:
 class MetadataSettings(NamedTuple):
     """The metadata settings from the node's config, as plain values.
 
-    `controller_endpoints` are the node's controller listeners, and may be empty. `static_voters` is
-    `controller.quorum.voters`. If it is empty, the voters come from the metadata log. `bootstrap_servers` is
-    `controller.quorum.bootstrap.servers`. `static_configs` has the node's values of min.insync.replicas and
-    unclean.leader.election.enable. A `max_idle_interval_ms` of 0 disables no-op records.
+    - `controller_endpoints` are the node's controller listeners, and may be empty.
+    - `static_voters` is `controller.quorum.voters`. If it is empty, the voters come from the metadata log.
+    - `bootstrap_servers` is `controller.quorum.bootstrap.servers`.
+    - `static_configs` has the node's values of min.insync.replicas and unclean.leader.election.enable.
+    - A `max_idle_interval_ms` of 0 disables no-op records.
     """
 
     topic_defaults: TopicDefaults = TopicDefaults()
@@ -128,7 +129,10 @@ def _no_voters(storage: Storage, directory: LogDir) -> str:
 
 
 def _has_other_servers(settings: MetadataSettings) -> bool:
-    """Return whether any bootstrap server is another node. Controllers on different hosts often share a port."""
+    """Return whether any of the bootstrap servers is not this node.
+
+    Hosts are compared as well as ports, because controllers on different hosts often use the same port.
+    """
     own = settings.controller_endpoints
     return not all(any(_is_at(server, endpoint) for endpoint in own) for server in settings.bootstrap_servers)
 

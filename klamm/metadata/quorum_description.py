@@ -20,9 +20,9 @@ Partition = Topic.PartitionData
 def describe_quorum(
     request: DescribeQuorumRequest, raft: Raft, monotonic_ms: float, now_ms: int
 ) -> DescribeQuorumResponse:
-    """Build the DescribeQuorum response. Any partition other than `__cluster_metadata-0` is unknown.
+    """Build the DescribeQuorum response. Any partition other than `__cluster_metadata-0` is reported as unknown.
 
-    As in Kafka, the leader's own row has the current time as its last fetch and last caught-up time.
+    As in Kafka, the leader's own entry has the current time as its last fetch time and last caught-up time.
     """
     if not is_for_quorum(request):
         return do_at_once(describe_unknown(request))

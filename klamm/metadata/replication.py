@@ -48,7 +48,10 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 _UNREACHABLE = (errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT)
-"""The errors of lost connections and timeouts, which are BROKER_NOT_AVAILABLE for Kafka's replicas."""
+"""The error codes for a lost connection and a timeout.
+
+They are reported to the core as BROKER_NOT_AVAILABLE, as in Kafka.
+"""
 _REFUSED = "%s:%d refuses requests of this node: super.users must contain its user (User:ANONYMOUS for PLAINTEXT)"
 _PART_SUFFIX = ".part"
 _READ_ERROR_PAUSE_MS = 500.0
@@ -277,7 +280,10 @@ def _kraft_versions(response: ApiVersionsResponse) -> m.ApiVersionsResponse:
 
 
 def _unknown_partitions(request: FetchSnapshotRequest) -> FetchSnapshotResponse:
-    """Build the response for other topics and partitions, with the error in each row, as in Kafka."""
+    """Build the FetchSnapshot response for partitions other than the metadata partition.
+
+    As in Kafka, each partition's entry has the error.
+    """
     of: Any = FetchSnapshotResponse.TopicSnapshot
     topics = [
         of(

@@ -31,7 +31,9 @@ _RECORDS_PER_BATCH = 2000
 
 
 class Snapshot(NamedTuple):
-    """A snapshot's content. With static voters, and in bootstrap.checkpoint, `kraft_version` is 0 and `voters` None."""
+    """The content of a snapshot. If the voters are static or the file is bootstrap.checkpoint, `kraft_version` is 0 and
+    `voters` is None.
+    """
 
     last_contained_log_timestamp: int
     kraft_version: int

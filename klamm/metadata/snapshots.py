@@ -1,7 +1,8 @@
 """Writes snapshots of the metadata log, and deletes old snapshots and segments (KIP-630).
 
-A snapshot is due after a number of bytes or some time. A thread writes it from an image, which is immutable. Old
-snapshots are deleted by size and age, except the newest. The log is kept from the end of the oldest one.
+A snapshot is due when enough bytes have been logged or enough time has passed. A thread writes it from an image, which
+is immutable. Old snapshots are deleted by size and age, but the newest one is always kept. The log is kept from the end
+offset of the oldest remaining snapshot.
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ _logger = logging.getLogger(__name__)
 
 
 _CLOSE_BYTES = 1 << 20
-"""A clean shutdown writes a snapshot if this much (about 15,000 records) was logged since the last one, to speed up the
+"""The number of bytes logged since the last snapshot at which a clean shutdown writes a new snapshot, to speed up the
 next startup.
+
+This is about 15,000 records.
 """
 
 
@@ -45,7 +48,10 @@ class SnapshotSettings(NamedTuple):
 
 
 class MetadataSnapshots:
-    """Writes and expires the metadata log's snapshots. `unsnapshotted_bytes` is the log's size after the newest."""
+    """Writes and expires the metadata log's snapshots.
+
+    `unsnapshotted_bytes` is the number of log bytes after the newest snapshot.
+    """
 
     def __init__(
         self, metadata_log: MetadataLog, settings: SnapshotSettings, clock: Clock, unsnapshotted_bytes: int
@@ -77,7 +83,10 @@ class MetadataSnapshots:
         self._last_ms = self._clock.monotonic_ms()
 
     def close(self, image: MetadataImage) -> None:
-        """Write a final snapshot if enough was logged. It finishes before the flusher stops, and deletes nothing."""
+        """Write a final snapshot if at least `_CLOSE_BYTES` were logged since the last one.
+
+        The write finishes before the flusher stops. No old snapshots or segments are deleted.
+        """
         self._is_closed = True
         if not self._is_writing and image.offset >= 0 and self._unsnapshotted_bytes() >= _CLOSE_BYTES:
             self.write(image)

@@ -75,7 +75,10 @@ def _has_snapshot(disk: Disk, home: DirectoryChecked) -> bool:
 
 
 def _check_missing_log(directories: Sequence[DirectoryChecked], home: DirectoryChecked | None, report: Report) -> None:
-    """Report a metadata log that is missing or empty but once had records. It may be in an unlisted directory."""
+    """Report a metadata log that is missing or empty, although the directories show that it once had records.
+
+    Without such evidence nothing is reported, because the log may be in a directory that is not being checked.
+    """
     for directory in directories:
         was_here = directory.checkpoints.get(RECOVERY_POINT, {}).get((METADATA_TOPIC, 0), 0) > 0
         if was_here or (directory is home and len(directory.partitions) > 1):

@@ -1,7 +1,7 @@
 """Formats log directories, for `klamm format` and for a node's first startup.
 
 `meta.properties` is written last, so that a partly formatted directory is formatted again. The files match those of
-`kafka-storage format` with `--standalone` or `--initial-controllers`. They have no voter set if the node is not an
+`kafka-storage format` with `--standalone` or `--initial-controllers`. No voter set is written if the node is not an
 initial voter, or if `controller.quorum.voters` names the voters.
 """
 
@@ -27,11 +27,14 @@ from klamm.tuples import NamedTuple
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 ACCEPT_LOSS = "klamm.accept-loss"
-"""A file with this name in a log directory lets the next startup proceed despite missing data. Kafka ignores it."""
-HANDED_OVER = "klamm.handed-over"
-"""A marker file next to the metadata log of a node that left its cluster in a hand-over.
+"""The name of a marker file in a log directory that lets the next startup proceed despite missing data.
 
-It blocks a restart, in which the node would come back empty.
+Kafka ignores the file.
+"""
+HANDED_OVER = "klamm.handed-over"
+"""The name of a marker file next to the metadata log of a node that has left its cluster in a hand-over.
+
+The file prevents the node from restarting, because the node would come back empty.
 """
 
 
@@ -40,7 +43,10 @@ class StorageError(Exception):
 
 
 class Storage(NamedTuple):
-    """The owner of the log directories. `directory_id` is that of the directory with the metadata log."""
+    """The identity of the node that owns the log directories.
+
+    `directory_id` is the id of the directory with the metadata log.
+    """
 
     cluster_id: str
     node_id: int
@@ -52,14 +58,16 @@ class Storage(NamedTuple):
 class FormatOptions(NamedTuple):
     """How to format new log directories.
 
-    A `cluster_id` of None means a random one. `feature_levels` overrides the levels of a new 4.4 cluster. With a lower
-    metadata.version, the other levels default to those of that release. `metadata_dir` is one of the log directories,
-    by default the first.
-
-    `controller_endpoints` are the node's controller listeners, for the voter set. `is_standalone` is False if the
-    voters are static or known to other controllers. `initial_voters` are all voters of a new quorum (KIP-853). If the
-    node is among them, it takes its directory id from there. `has_static_voters` means that `controller.quorum.voters`
-    is set, and `is_only_voter` that it names only this node.
+    - `cluster_id`: None means a random id.
+    - `feature_levels` overrides the levels of a new 4.4 cluster. If it has a lower metadata.version, the other features
+      default to the levels of that release.
+    - `metadata_dir` is one of the log directories, by default the first.
+    - `controller_endpoints` are the node's controller listeners, for the voter set.
+    - `is_standalone` is False if the voters are static, or are known to other controllers.
+    - `initial_voters` are all voters of a new quorum (KIP-853). If the node is among them, that entry sets its
+      directory id.
+    - `has_static_voters` means that `controller.quorum.voters` is set.
+    - `is_only_voter` means that `controller.quorum.voters` names only this node.
     """
 
     node_id: int
@@ -72,7 +80,10 @@ class FormatOptions(NamedTuple):
     is_only_voter: bool = False
     has_static_voters: bool = False
     is_adding_later: bool = False
-    """If True, new directories next to formatted ones are left to `LogDirs.format`, except the metadata directory."""
+    """Whether directories that are added to an already formatted node are formatted later, by `LogDirs.format`.
+
+    A new metadata directory is always formatted immediately.
+    """
     more_records: tuple[Message, ...] = ()
     """Bootstrap records in addition to the feature levels, such as SCRAM credentials."""
 
@@ -200,9 +211,9 @@ def _first_voters(options: FormatOptions, own: Voter | None, directory_id: bytes
 
 
 def partitions_in(directory: LogDir) -> list[str]:
-    """Return the names of a directory's partitions, except the metadata log, which an interrupted format may leave.
+    """Return the names of the partition directories in a log directory. Raises OSError.
 
-    Raises OSError.
+    The metadata log is left out, because an interrupted format may leave its directory behind.
     """
     disk, path = directory.disk, directory.path
     names = [name for name in disk.list_directory(path) if name != METADATA_PARTITION_DIR and parse_name(name)]
@@ -210,9 +221,9 @@ def partitions_in(directory: LogDir) -> list[str]:
 
 
 def bootstrap_records(feature_levels: Mapping[str, int] | None = None) -> list[Message]:
-    """Return a new cluster's feature level records: the given levels, and their metadata.version's other defaults.
+    """Return the feature level records of a new cluster. Raises StorageError for an unsupported level.
 
-    Raises StorageError for an unsupported level.
+    Features that are not in `feature_levels` get the default level for the cluster's metadata.version.
     """
     levels = features.levels_of_new_cluster(feature_levels or {})
     for name, level in levels.items():

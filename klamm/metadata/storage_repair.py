@@ -1,8 +1,8 @@
 """Repairs a node's snapshots, quorum-state and partitions for `klamm log repair`, using its metadata.
 
-The metadata log is truncated only at damage near its end, as after a crash. Damage that valid records follow is
-repaired only on request (`--cut-metadata`), because those records may create topics, and the next startup excludes
-partitions without a topic.
+By default, the metadata log is truncated only if the damage is near its end, as after a crash. If valid records follow
+the damage, the log is truncated only with `--cut-metadata`. Those records may create topics, and the next startup would
+exclude the partitions of topics that are missing from the metadata.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The code shared by consumer, share and streams groups, in which the coordinator assigns and members have epochs.
+"""The code shared by consumer, share and streams groups.
 
-`EpochGroup` is the state of one group. For each group type, a shard has one `MemberTimeouts` and one `GroupDescriber`.
+In these groups, the coordinator computes the assignment, and each member has an epoch. `EpochGroup` is the state of one
+group. For each group type, a shard has one `MemberTimeouts` and one `GroupDescriber`.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ M = TypeVar("M")
 G = TypeVar("G", bound="EpochGroup[Any]")
 D = TypeVar("D")
 TimerKey: TypeAlias = tuple[str, str, str]
-"""The deadline's kind, the group id and the member id."""
+"""The key of a member's timer: (kind of deadline, group id, member id)."""
 HiddenTopics: TypeAlias = Callable[[RequestContext, Collection[str]], Collection[str]]
 """A function that returns which of the given topics the client is not authorized to describe."""
 
@@ -48,7 +49,7 @@ class EpochCommands(Protocol):
 
     group_class: type[EpochGroup[Any]]
     group_key: type[Message]
-    """The tombstone with this key removes a group."""
+    """The key class of the group's main record. A tombstone with such a key removes the group."""
 
     def start_sessions(self, changes: Changes, group: Any) -> None:
         """Give the members of a loaded group one session timeout to send a heartbeat."""
@@ -79,9 +80,10 @@ class EpochGroup(Group, Generic[M]):
 
     @classmethod
     def named(cls, groups: Groups, group_id: str, message: str = "Group {} not found.") -> Self:
-        """Look up a group of this type.
+        """Return the group `group_id`, which must be an instance of this class.
 
-        Raises GROUP_ID_NOT_FOUND if the group has another type, or with `message` if it does not exist.
+        Raises GROUP_ID_NOT_FOUND if the group does not exist or has another type. `message` is the error message for a
+        group that does not exist.
         """
         group = groups.get(group_id)
         if isinstance(group, cls):
@@ -113,10 +115,10 @@ class EpochGroup(Group, Generic[M]):
         return not self.target_timestamp_ms or now_ms >= self.target_timestamp_ms + interval_ms
 
     def has_unchecked_topics(self, topics: TopicsImage) -> bool:
-        """Return whether the metadata hash must be recomputed.
+        """Return whether the group's metadata hash must be recomputed.
 
-        That is the case if the topics image has changed since `checked_topics`, or if that epoch's record was not
-        written.
+        That is the case if `topics` is not the image that was last passed to `checked_topics`. It is also the case if
+        the group has not reached the epoch that was passed with it, because that epoch's record was not written.
         """
         return self._checked[0] is not topics or self.epoch < self._checked[1]
 
@@ -138,14 +140,14 @@ class EpochGroup(Group, Generic[M]):
         raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {self.group_id} is not a classic group.")
 
     def committed(self, changes: Changes, member_id: str) -> None:
-        """Do nothing, because a commit does not count as a heartbeat in these groups."""
+        """Do nothing. In consumer, share and streams groups, an offset commit does not count as a heartbeat."""
 
     def validate_delete(self) -> None:
         if self.members:
             raise KafkaError(errors.NON_EMPTY_GROUP)
 
     def unloaded(self, code: int) -> None:
-        """Do nothing, because these groups hold no pending replies."""
+        """Do nothing. Consumer, share and streams groups have no pending replies to fail."""
 
     def expiry_start_ms(self, commit_ms: int) -> int | None:
         return commit_ms
@@ -192,7 +194,10 @@ class MemberTimeouts(Generic[G]):
         return self._expire(reason, None, ("session", group_id, member_id))
 
     def _deadline(self, reason: str, epoch: int | None = None) -> KeyedCommand:
-        """Return a timer command that removes the member. If `epoch` is given, only a member still in that epoch."""
+        """Return a timer command that removes a member.
+
+        If `epoch` is given, the member is removed only if it is still in that epoch.
+        """
         return KeyedCommand(partial(self._expire, reason, epoch))
 
     def _expire(self, reason: str, epoch: int | None, key: TimerKey) -> Decision[None, Entry]:
@@ -217,13 +222,13 @@ class MemberTimeouts(Generic[G]):
 
 
 class GroupDescriber(ABC, Generic[G, D]):
-    """Serves the describe API of one group type. A response is held until the state that it shows is committed."""
+    """Serves the describe API of one group type. A response is delayed until the group state in it is committed."""
 
     kind: type[G]
     row: ClassVar[Any]
     """The message class that represents a group in the response."""
     without_group: ClassVar[dict[str, Any]] = {"assignor_name": ""}
-    """The type-specific fields that Kafka sets in an error response."""
+    """The values that Kafka puts in this group type's own fields when the response for a group is an error."""
     refusal: ClassVar[str] = "The group has described topic(s) that the client is not authorized to describe."
 
     def __init__(self, groups: Groups, topics: GroupTopics, hidden_topics: HiddenTopics) -> None:
@@ -252,4 +257,8 @@ class GroupDescriber(ABC, Generic[G, D]):
 
     @abstractmethod
     def details(self, group: G) -> tuple[dict[str, Any], Collection[str]]:
-        """Return the group's type-specific response fields, and the topic names in them for the ACL check."""
+        """Return the response fields that are specific to this group type, and the names of the topics that they
+        mention.
+
+        The caller checks whether the client may describe these topics.
+        """

@@ -17,7 +17,7 @@ DescribedGroup = DescribeGroupsResponse.DescribedGroup
 
 
 class CommitTopic(Protocol):
-    """A topic in a commit."""
+    """A topic in an OffsetCommit request."""
 
     @property
     def name(self) -> str: ...
@@ -86,7 +86,7 @@ class Group(ABC):
         return
 
     def validate_transactional_commit(self, member_id: str, instance_id: str | None, epoch: int) -> None:
-        """Check a TxnOffsetCommit. Clients before version 3 send no member."""
+        """Check a TxnOffsetCommit. Before version 3, the request does not identify a member."""
         if epoch >= 0 or member_id or instance_id is not None:
             self.validate_commit(member_id, instance_id, epoch)
 
@@ -96,7 +96,7 @@ class Group(ABC):
 
     @abstractmethod
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """Check an OffsetFetch. Clients before version 9 send no member."""
+        """Check an OffsetFetch. Before version 9, the request does not identify a member."""
 
     @abstractmethod
     def validate_offset_delete(self) -> None:

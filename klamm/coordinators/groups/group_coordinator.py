@@ -100,7 +100,11 @@ class GroupCoordinator:
         hidden_topics: HiddenTopics = lambda context, names: (),
         share_states: Callable[[], ShareStates] = _no_share_states,
     ) -> None:
-        """`partition_count` is passed to `CoordinatorRuntime`. `image` returns the current metadata image."""
+        """Create the coordinator.
+
+        `partition_count` returns the number of `__consumer_offsets` partitions. `image` returns the current metadata
+        image.
+        """
         self._settings, self._kafka_clock, self._image = settings, runtime.kafka_clock, image
         self._steps = Scope(runtime.steps)
         self._clock, self._share_states = runtime.clock, share_states
@@ -170,9 +174,9 @@ class GroupCoordinator:
     # Life cycle
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """Start loading a partition that this broker now leads.
+        """Start loading a `__consumer_offsets` partition that this broker now leads.
 
-        Until then, its groups get COORDINATOR_LOAD_IN_PROGRESS.
+        Until the partition is loaded, requests for its groups fail with COORDINATOR_LOAD_IN_PROGRESS.
         """
         self.runtime.on_leadership(index, partition)
 
@@ -374,7 +378,7 @@ class GroupCoordinator:
         describe: Callable[[GroupShard, list[str]], Decision[list[R], Entry]],
         failed: Callable[[str, int], R],
     ) -> list[R] | Reply[list[R]]:
-        """Run `describe` on each group's shard. The results wait until the state that they show is committed."""
+        """Run `describe` on each group's shard. The results are delayed until the group state in them is committed."""
 
         def ask(ids: list[str]) -> list[R] | Reply[list[R]]:
             return self.runtime.execute(

@@ -14,11 +14,14 @@ if TYPE_CHECKING:
 
 KEPT: Final = 2000
 HOLDERS_MAX: Final = 100
-"""Events omit the member list if more members than this own partitions."""
+"""The maximum number of members that an event lists. If more members own partitions, the event lists none."""
 
 
 class Holder(NamedTuple):
-    """A member and its partitions. `assigned` is encoded bytes in classic groups, else partitions by topic id."""
+    """A member and the partitions that it owns.
+
+    In a classic group, `assigned` is the encoded assignment. In other groups, it maps topic ids to partitions.
+    """
 
     member_id: str
     client_id: str

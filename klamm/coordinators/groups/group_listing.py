@@ -37,7 +37,11 @@ def described_error(group_id: str, code: int, message: str | None = None, state:
 
 
 class GroupListing:
-    """Serves admin requests. As in Kafka, they see only committed groups, but each in its latest state."""
+    """Serves DescribeGroups, ListGroups and DeleteGroups for one shard.
+
+    As in Kafka, a group is described or listed only once its creation is committed. The state shown for such a group is
+    its latest one, even if that is not committed yet.
+    """
 
     def __init__(self, groups: Groups, uncommitted: Uncommitted, offsets: OffsetCommands) -> None:
         self._groups, self._uncommitted, self._offsets = groups, uncommitted, offsets

@@ -71,7 +71,7 @@ class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
 
 
 GROUP_RECORD_TYPES: Final[RecordTypes] = _GroupRecordTypes()
-"""The record types that are read; others are skipped."""
+"""The record types of `__consumer_offsets` that klamm decodes. Records of other types are skipped."""
 
 _OFFSET_COMMIT_VERSION: Final = 4
 _OFFSET_COMMIT_VERSION_WITH_EXPIRY: Final = 1

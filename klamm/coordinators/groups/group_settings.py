@@ -39,7 +39,10 @@ class ConsumerSettings(NamedTuple):
     """Whether a consumer group becomes a classic group when the last member with the consumer protocol leaves."""
     pattern_refresh_interval_ms: int = 600000
     pattern_refresh_min_interval_ms: int = 10000
-    """The minimum time between regex refreshes, even after changes. Fixed in Kafka, and 0 with `klamm.lenient`."""
+    """The minimum time between two resolutions of a group's regexes, even if topics were created in between.
+
+    Kafka does not make it configurable. With `klamm.lenient`, it is 0.
+    """
 
 
 class ShareGroupSettings(NamedTuple):
@@ -220,7 +223,10 @@ class GroupConfigCache:
         return cached
 
     def _resource(self, image: MetadataImage, group_id: str) -> str:
-        """Return the cache key: the group id if the group has its own config, else "". Clear outdated caches."""
+        """Return the cache key for a group: its id if it has its own config, and otherwise "".
+
+        This also clears the caches if the dynamic configs have changed.
+        """
         if self._configs is not image.configs:
             self._configs = image.configs
             self._times.clear()

@@ -74,7 +74,12 @@ class GroupShard:
         events: GroupEvents | None = None,
         dissolved: set[str] | None = None,
     ) -> None:
-        """`index` is the partition number, `moves` comes from `MisplacedGroups`, and all shards share `events`."""
+        """Create an empty shard.
+
+        - `index` is the number of the `__consumer_offsets` partition.
+        - `moves` returns the commands that move misplaced groups (see `MisplacedGroups`). They run after loading.
+        - `events` is the event history that all shards of the broker share.
+        """
         clock = runtime.kafka_clock
         events = events or GroupEvents(clock)
         self.index, self._moves = index, moves
@@ -83,7 +88,10 @@ class GroupShard:
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
-        """The groups that a control deleted while they had members. All shards of a broker share this set."""
+        """The ids of the groups that were force-deleted by a klamm control while they had members.
+
+        All shards of a broker share this set.
+        """
         self.heartbeat_waiters = HeartbeatWaiters(runtime.steps)
         self.offset_table = OffsetTable()
         self.rebalances = ClassicRebalance(self.groups, settings, clock, events)
@@ -209,7 +217,7 @@ class GroupShard:
         self.changed(group_id)
 
     def changed(self, group_id: str) -> None:
-        """Count a change of a consumer, share or streams group, and wake its waiting heartbeats."""
+        """Increment the change counter of a consumer, share or streams group, and wake the group's held heartbeats."""
         if (group := self.epoch_group(group_id)) is not None:
             group.changes += 1
         self.heartbeat_waiters.wake(group_id)
@@ -296,7 +304,8 @@ class GroupShard:
         return changes.decide(None)
 
     def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
-        """Raise UNKNOWN_MEMBER_ID for a former member of a dissolved group, otherwise return this shard.
+        """Raise UNKNOWN_MEMBER_ID if the request comes from a former member of a force-deleted group. Otherwise return
+        this shard.
 
         That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be fatal for them.
         """

@@ -1,4 +1,7 @@
-"""Wakes held heartbeats when their group changes."""
+"""Wakes held heartbeats when their group changes.
+
+A heartbeat is held when its response is delayed, as in a long poll.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ if TYPE_CHECKING:
 
 
 class HeartbeatWaiters:
-    """The held heartbeats of one shard. Each is woken in a separate step, after the command that changed the group."""
+    """The heartbeats of one shard whose responses are delayed until their group changes.
+
+    Each heartbeat is woken in a separate step, after the command that changed the group has finished.
+    """
 
     def __init__(self, steps: Scheduler) -> None:
         self._steps = steps

@@ -40,17 +40,23 @@ R = TypeVar("R")
 S = TypeVar("S")
 
 _EARLY: Final = 0.8
-"""A heartbeat that arrives before this fraction of the interval has passed is answered immediately."""
+"""The fraction of the heartbeat interval below which a heartbeat counts as early.
+
+Early heartbeats are answered immediately, not held.
+"""
 _JAVA_REST_PER_INTERVAL: Final = 10
-"""A Java client's interval doubles as long as the group has been idle for at least this many intervals."""
+"""The idle time, measured in heartbeat intervals, after which a Java client's interval is doubled."""
 _STRAIN_STEP_MS: Final = 500
-"""Signs of overload within this time count as one."""
+"""The time window within which several signs of overload count as one."""
 _STRAIN_MS: Final = 20_000
 _DOUBLINGS_MAX: Final = 6
 
 
 class _OverloadBackoff:
-    """Tracks the minimum heartbeat interval, which doubles on each sign of overload and halves after 20 s without."""
+    """Tracks the minimum heartbeat interval.
+
+    It doubles on each sign of overload, and halves after every 20 s without such a sign.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self._doublings, self._since_ms = clock, 0, -math.inf
@@ -162,7 +168,10 @@ class Heartbeats:
         return response
 
     def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, limit_ms: float) -> Work[None]:
-        """Wait for a change, for another request of the connection, or until shortly before `limit_ms`."""
+        """Delay a heartbeat response until the group changes or the connection sends another request.
+
+        The wait ends shortly before `limit_ms` at the latest.
+        """
         wait_ms = limit_ms - self._strain.interval_ms / 2 - self._clock.monotonic_ms()
         if wait_ms > 0 and not poll.is_followed:
             woken = shard.heartbeat_waiters.watch(group_id)
@@ -175,7 +184,10 @@ class Heartbeats:
                 self._strain.note()
 
     def _note_connection(self, request: Any) -> None:
-        """Count it as overload if a known member reconnects, since its last heartbeat has probably timed out."""
+        """Record a sign of overload if the first heartbeat on a connection comes from a known member.
+
+        The member has probably reconnected because its last heartbeat timed out.
+        """
         group = _group(self._shard(request.group_id), request.group_id)
         if request.member_epoch > 0 and group is not None and request.member_id in group.paced:
             self._strain.note()
@@ -192,9 +204,10 @@ def _group(shard: GroupShard | None, group_id: str) -> EpochGroup[Any] | None:
 
 
 def _changes(shard: GroupShard | None, request: Any) -> int | None:
-    """Return the group's change counter, or None if the heartbeat must not be held.
+    """Return the group's change counter, or None if the heartbeat must be answered immediately.
 
-    That is the case if the member is gone or must revoke partitions or tasks, or if a new assignment is due.
+    A heartbeat is answered immediately if the member is no longer in the group, if it must revoke partitions or tasks,
+    or if a new assignment is due.
     """
     group = _group(shard, request.group_id)
     if group is None or (member := group.members.get(request.member_id)) is None:

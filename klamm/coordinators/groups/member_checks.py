@@ -10,7 +10,10 @@ from klamm.kproto.errors import KafkaError
 JOINS: Final = 0
 LEAVES: Final = -1
 STATIC_LEAVE: Final = -2
-"""Special member epochs. After a static leave, a member keeps its assignment until its session expires."""
+"""The member epochs with which a heartbeat joins or leaves a group.
+
+A static member that leaves with `STATIC_LEAVE` keeps its assignment until its session expires.
+"""
 
 
 class EpochMember(Protocol):

@@ -74,7 +74,7 @@ class ShareGroups:
         acknowledgements.
         """
         self._new: set[SharePartitionKey] = set()
-        """Partitions of topics that are new to their group, until they are initialized."""
+        """The partitions that are not initialized yet and whose topic is new to their share group."""
 
     # Members
 
@@ -102,9 +102,10 @@ class ShareGroups:
         )
 
     def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
-        """Return the start offsets to initialize.
+        """Return the start offsets to send in an initialization request.
 
-        A retry must use -1 like the first attempt did, even though the topic is no longer new to the group by then.
+        The first request for a topic that is new to the group uses the start offset -1. A retry must use -1 too,
+        although the topic is no longer new by then.
         """
         starts: dict[bytes, dict[int, int]] = {}
         for topic_id, by_partition in offsets.items():
@@ -116,7 +117,10 @@ class ShareGroups:
         return starts
 
     def _initialize(self, group_id: str, offsets: Offsets, state_epoch: int) -> Reply[Failures]:
-        """Initialize the partitions' share state. The reply resolves to the failures once the outcome is recorded."""
+        """Ask the share coordinator to initialize the partitions.
+
+        The reply resolves to the partitions that failed, after the outcome has been written to the group's log.
+        """
         request = InitializeShareGroupStateRequest(
             group_id=group_id,
             topics=[

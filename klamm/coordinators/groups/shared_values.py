@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 _KEPT: Final = 1000
 _SMALL_SET: Final = 32
-"""Larger sets are not interned, because they are rarely equal and the cache would keep them alive."""
+"""The maximum size of a set that is interned. Larger sets are rarely equal, and the cache would keep them alive."""
 
 
 def shared_set(items: Iterable[T]) -> frozenset[T]:

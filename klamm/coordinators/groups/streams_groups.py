@@ -27,7 +27,10 @@ class StreamsGroups:
     def heartbeat(
         self, context: RequestContext, request: StreamsGroupHeartbeatRequest, respond: Callable[[StreamsResult], R]
     ) -> R | Reply[R]:
-        """Serve StreamsGroupHeartbeat. `respond` creates a result's missing topics and returns the response."""
+        """Serve StreamsGroupHeartbeat.
+
+        The callback `respond` receives the result, creates the missing internal topics and returns the response.
+        """
         try:
             check_request(request)
         except KafkaError as error:

@@ -12,8 +12,9 @@ from klamm.tuples import NamedTuple
 class WaitingGroup(NamedTuple):
     """A classic group that is in the middle of a rebalance.
 
-    `waiting` holds (client id, host) for each member with a pending request. `missing` holds (member id, client id) for
-    each member that they are waiting for. The wait ends `timeout_ms` after `since_ms`.
+    - `waiting` holds (client id, host) for each member that waits for a response.
+    - `missing` holds (member id, client id) for each member whose request has not arrived yet.
+    - The wait began at `since_ms`, and times out after `timeout_ms`.
     """
 
     group_id: str

@@ -14,13 +14,17 @@ from klamm.log.state_machine import Decision, Driver
 
 STEPS: Final = 200
 KEY_BYTES: Final = 16384
-"""The limit for the total key size of a chunk. `max.message.bytes` is rarely smaller."""
+"""The maximum total size of the record keys in one chunk.
+
+It is chosen so that a chunk fits in all but the smallest `max.message.bytes`.
+"""
 
 
 def append_in_chunks(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
     """Append `records` in chunks, yielding after each chunk. Raises KafkaError if an append fails.
 
-    An item of None is a step without a record. Whenever the iteration pauses, all earlier records have been applied.
+    `records` may contain None to report work that produced no record, which lets this function yield during long scans.
+    Whenever it yields, all records taken from `records` so far have been applied.
     """
     chunk: list[CoordinatorRecord] = []
     size = steps = 0

@@ -83,7 +83,10 @@ _TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_
 
 
 def coordinator_error(code: int) -> int:
-    """Translate an append error to a code for the coordinator's clients. Old clients retry only coordinator errors."""
+    """Translate the error code of a failed append to the code that the coordinator's clients get.
+
+    This is needed because old clients retry only on coordinator errors.
+    """
     return _CLIENT_CODES.get(code, code)
 
 

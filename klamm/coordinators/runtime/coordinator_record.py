@@ -31,7 +31,10 @@ class CoordinatorRecord(NamedTuple):
     value: Message | None
     version: int = 0
     producer: Producer | None = None
-    """Set if the record only takes effect when a transaction commits. It must be the same throughout a batch."""
+    """The producer of a transactional record, which only takes effect when the transaction commits. Otherwise None.
+
+    All records in a batch must have the same producer.
+    """
     as_bytes: tuple[bytes, bytes | None] | None = None
     """The encoded key and value, if they have been encoded already."""
 
@@ -46,7 +49,10 @@ class CoordinatorRecord(NamedTuple):
 
 
 class EndTransaction(NamedTuple):
-    """A transaction marker, which commits or drops the earlier records of `producer`. It is a batch by itself."""
+    """A transaction marker, which commits or aborts the earlier records of `producer`.
+
+    It is always written as a separate batch.
+    """
 
     producer: Producer
     is_commit: bool

@@ -51,7 +51,10 @@ class ShardState(Enum):
 
 
 class Active(NamedTuple, Generic[S]):
-    """A loaded shard and its driver. Loading reached `end_offset` at the monotonic time `loaded_ms`."""
+    """A loaded shard and its driver.
+
+    `end_offset` is the log end offset when loading finished, and `loaded_ms` is the monotonic time of that moment.
+    """
 
     shard: S
     driver: Driver[Entry]
@@ -85,9 +88,10 @@ class CoordinatorRuntime(Generic[S]):
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage],
     ) -> None:
-        """`partition_count` returns how many partitions the topic has, or will have when it is created.
+        """Create a runtime that has no shards yet.
 
-        The count is frozen once this broker leads a partition, so keys never move while the broker runs.
+        `partition_count` returns how many partitions the coordinator's topic has, or will have when it is created. The
+        count is frozen once this broker leads a partition, so keys never move while the broker runs.
         """
         self._settings, self._new_shard = settings, new_shard
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
@@ -295,9 +299,11 @@ class CoordinatorRuntime(Generic[S]):
             return failed(error.code)
 
     def is_behind(self, key: str) -> bool:
-        """Return whether `read` could see an older state than the previous coordinator has shown.
+        """Return whether the committed state of the shard of `key` may be older than what the previous coordinator
+        showed to clients.
 
-        A new leader's high watermark only catches up with the previous leader's once its followers have fetched.
+        That can happen after a failover: the new leader's high watermark only catches up with the previous leader's
+        once the followers have fetched.
         """
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
         return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset

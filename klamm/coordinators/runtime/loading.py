@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 ENTRIES_PER_STEP: Final = 50
 READ_BYTES_MAX: Final = 262144
-"""The cap on `load_buffer_size_bytes`, because disk reads block the event loop."""
+"""The maximum size of one read while loading, even if `load_buffer_size_bytes` is larger.
+
+Disk reads block the event loop.
+"""
 
 
 def load(shard: Shard, partition: CoordinatorPartition, settings: ShardSettings) -> Generator[None, None, int]:

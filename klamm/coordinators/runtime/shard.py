@@ -23,7 +23,10 @@ class Shard(Protocol):
     """
 
     def begin_batch(self, base_offset: int, next_offset: int) -> None:
-        """Announce the offsets of the batch whose entries are applied next, after an append or while loading."""
+        """Tell the shard the offset range of the batch whose entries are applied next.
+
+        This is called both after an append and while loading.
+        """
         ...
 
     def apply(self, record: Entry) -> None:

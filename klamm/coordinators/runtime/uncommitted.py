@@ -21,7 +21,7 @@ class Uncommitted:
         self._high_watermark = high_watermark
         self._end_offset = 0
         self._order: deque[tuple[int, str]] = deque()
-        """The batch end offset and the group of each change, oldest first."""
+        """(end offset of the batch, group id) for each uncommitted change, oldest first."""
         self._before: dict[str, deque[tuple[Key, Any]]] = {}
         self.is_open = False
         """Whether the batch being applied is uncommitted. Only then must callers `remember` old values."""
@@ -37,7 +37,7 @@ class Uncommitted:
         self._before.setdefault(group_id, deque()).append((key, before))
 
     def before(self, group_id: str) -> dict[Key, Any]:
-        """Return the committed value of each of the group's keys that has uncommitted changes."""
+        """Return the committed values of a group's keys. Only keys that have uncommitted changes are included."""
         if not self._order:
             return {}
         self._forget()

@@ -57,7 +57,7 @@ class ShareCoordinator:
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage],
     ) -> None:
-        """`partition_count` is passed to `CoordinatorRuntime`."""
+        """Create the coordinator. `partition_count` returns the number of `__share_group_state` partitions."""
         self._settings, self._kafka_clock = settings, runtime.kafka_clock
         self.runtime: CoordinatorRuntime[ShareShard] = CoordinatorRuntime(
             ShardSettings(
@@ -77,9 +77,9 @@ class ShareCoordinator:
         self._timer: Timer | None = None
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """Start loading a partition that this broker now leads.
+        """Start loading a `__share_group_state` partition that this broker now leads.
 
-        Until then, its keys get COORDINATOR_LOAD_IN_PROGRESS.
+        Until the partition is loaded, requests for its share partitions fail with COORDINATOR_LOAD_IN_PROGRESS.
         """
         self._led[index] = partition
         self.runtime.on_leadership(index, partition)
@@ -87,7 +87,10 @@ class ShareCoordinator:
             self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
     def on_resigned(self, index: int) -> None:
-        """Unload a partition that this broker no longer leads. Its keys then get NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads.
+
+        Requests for its share partitions then fail with NOT_COORDINATOR.
+        """
         self._led.pop(index, None)
         self.runtime.on_resigned(index)
 
@@ -142,7 +145,9 @@ class ShareCoordinator:
     # Background work
 
     def _prune(self) -> None:
-        """Delete the records before the oldest snapshot that is still needed, in each led partition."""
+        """In each `__share_group_state` partition that this broker leads, delete the records before the oldest snapshot
+        that is still needed.
+        """
         for index, partition in self._led.items():
             self.runtime.execute_at(index, lambda shard, log=partition: _prune(shard, log), lambda _: None)  # type: ignore[misc]
         self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)

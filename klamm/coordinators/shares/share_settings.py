@@ -19,7 +19,7 @@ class ShareSettings(NamedTuple):
     updates_per_snapshot: int = 500
     """The number of update records that a share partition writes between two snapshots."""
     cold_snapshot_interval_ms: int = 300000
-    """A partition without changes gets a new snapshot after this time, so that older records can be deleted."""
+    """The idle time after which a share partition gets a new snapshot, so that its older records can be deleted."""
     prune_interval_ms: int = 300000
     compression: int = 0
     load_buffer_size_bytes: int = 5242880

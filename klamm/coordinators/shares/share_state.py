@@ -36,7 +36,10 @@ class Progress(NamedTuple):
 
     leader_epoch: int
     start_offset: int
-    """Delivery of all earlier records is complete. If -1, the partition leader chooses where to start."""
+    """The offset below which all records are completely delivered.
+
+    If it is -1, the partition leader chooses where to start.
+    """
     delivery_complete_count: int
     """The number of records after the start offset whose delivery is complete, or -1 if unknown."""
 
@@ -57,7 +60,7 @@ class ShareState:
 
     def __init__(self) -> None:
         self.highest_leader_epoch = 0
-        """Requests with a lower leader epoch are fenced.
+        """The highest leader epoch seen so far. Requests with a lower leader epoch are fenced.
 
         Unlike `progress.leader_epoch`, this survives reinitialization.
         """

@@ -14,7 +14,7 @@ from klamm.tuples import NamedTuple
 AVAILABLE: Final = 0
 ACKNOWLEDGED: Final = 2
 ARCHIVING: Final = 3
-"""The record is being moved to a dead-letter topic."""
+"""The delivery state of a record that is being moved to a dead-letter topic."""
 ARCHIVED: Final = 4
 
 
@@ -50,7 +50,10 @@ def _last_offset(batch: StateBatch) -> int:
 
 
 def _overlaid(old: list[StateBatch], new: StateBatch) -> Iterable[StateBatch]:
-    """Yield the pieces of `old` and `new` in offset order, each with the state that wins."""
+    """Yield the offset ranges that result from laying `new` over `old`, in offset order.
+
+    Where batches overlap, the higher delivery count wins, then the higher state.
+    """
     offset = new.first_offset
     """The first offset of `new` that has not been yielded yet."""
     for batch in old:

@@ -89,9 +89,11 @@ class TransactionMarkers:
         open_channel: Callable[[int], MarkerChannel],
         done: Callable[[EndingTransaction], None],
     ) -> None:
-        """`leader_of(topic, index)` returns the leader's id, -1 if there is none, or None for an unknown partition.
+        """Create a sender with no pending markers.
 
-        `done` is called when all of a transaction's markers are written, possibly from within `begin`.
+        - `leader_of(topic, index)` returns the id of the partition's leader, -1 if it has no leader, or None if the
+          partition is unknown.
+        - `done` is called when all of a transaction's markers are written, possibly from within `begin`.
         """
         self._clock, self._leader_of, self._open_channel, self._done = clock, leader_of, open_channel, done
         self._leaders: dict[int, _Leader] = {}

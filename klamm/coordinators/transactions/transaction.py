@@ -67,7 +67,10 @@ class Transaction(NamedTuple):
     update_ms: int = -1
     previous_producer_id: int = -1
     next_producer_id: int = -1
-    """The producer id to use after this transaction, if ending it exhausts the current id's epochs."""
+    """The producer id for the next transaction.
+
+    It is set if ending this transaction uses up the last epoch of the current producer id.
+    """
     last_producer_epoch: int = -1
     """The epoch before the last bump. It is not persisted, so it is lost on failover."""
     client_version: int = 0

@@ -50,8 +50,10 @@ log = logging.getLogger(__name__)
 COMMIT_TIMEOUT_MS: Final = 30000.0
 IDS_PER_STEP: Final = 50
 MARKER_WAIT_MS: Final = 10.0
-"""How long a new transaction waits for the previous one's markers before failing with CONCURRENT_TRANSACTIONS. Markers
-usually take less, whereas a client retry takes 20 ms or more.
+"""How long a new transaction waits for the markers of the previous transaction, before it fails with
+CONCURRENT_TRANSACTIONS.
+
+Writing the markers usually takes less time than this, whereas a client retry takes 20 ms or more.
 """
 
 Codes: TypeAlias = Mapping[TopicPartition, int]
@@ -78,7 +80,10 @@ class TransactionCoordinator:
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._markers = TransactionMarkers(self._clock, self._leader_of, deps.open_channel, self._complete)
         self.is_paused = False
-        """Whether new transactions must wait. A control sets this until the open ones have ended."""
+        """Whether new transactions must wait.
+
+        A klamm control sets this while it waits for the open transactions to end.
+        """
         shard_dependencies = ShardDependencies(
             settings,
             self._kafka_clock,
@@ -104,16 +109,19 @@ class TransactionCoordinator:
         self._timer: Timer | None = None
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
-        """Start loading a partition that this broker now leads.
+        """Start loading a `__transaction_state` partition that this broker now leads.
 
-        Until then, its ids get COORDINATOR_LOAD_IN_PROGRESS.
+        Until the partition is loaded, requests for its transactional ids fail with COORDINATOR_LOAD_IN_PROGRESS.
         """
         self.runtime.on_leadership(index, partition)
         if self._timer is None:
             self._timer = self._kafka_clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
 
     def on_resigned(self, index: int) -> None:
-        """Unload a partition that this broker no longer leads. Its ids then get NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads.
+
+        Requests for its transactional ids then fail with NOT_COORDINATOR.
+        """
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

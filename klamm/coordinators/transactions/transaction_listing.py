@@ -50,7 +50,10 @@ def described(transactional_id: str, transaction: Transaction | None) -> Describ
 def transaction_filter(
     request: ListTransactionsRequest, age_ms: Callable[[int], int]
 ) -> tuple[Callable[[Transaction], bool], list[str]]:
-    """Return a predicate for the request's filters other than the regex, and the unknown state names in them."""
+    """Return a predicate that applies the request's filters, except for the regex on transactional ids.
+
+    The second result lists the names in the request's state filter that are not valid states.
+    """
     states = {STATES[name] for name in request.state_filters if name in STATES}
     unknown = list(dict.fromkeys(name for name in request.state_filters if name not in STATES))
     producer_ids, duration_ms = frozenset(request.producer_id_filters), request.duration_filter

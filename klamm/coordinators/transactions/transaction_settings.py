@@ -19,7 +19,7 @@ class TransactionSettings(NamedTuple):
 
     max_timeout_ms: int = 900000
     expiration_ms: int = 604800000
-    """Idle transactional ids are forgotten after this time."""
+    """The time after which an idle transactional id is forgotten."""
     timeout_check_interval_ms: int = 10000
     expiration_check_interval_ms: int = 3600000
     load_buffer_size_bytes: int = 5242880

@@ -40,7 +40,7 @@ R = TypeVar("R")
 
 IDS_PER_STEP: Final = 50
 NO_TIMEOUT_MS: Final = 2147483647
-"""The timeout of producers with two-phase commit (KIP-939)."""
+"""The transaction timeout of producers that use two-phase commit (KIP-939). Their transactions never time out."""
 _EXPIRABLE: Final = (TransactionState.EMPTY, TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
 
 

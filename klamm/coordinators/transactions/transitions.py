@@ -21,7 +21,10 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 
 _EPOCH_MAX: Final = 32767
-"""This epoch is never given to a client, so that every producer can still be fenced."""
+"""The highest producer epoch.
+
+It is never given to a client, so that every producer can still be fenced by an epoch bump.
+"""
 _COMPLETE: Final = (TransactionState.COMPLETE_COMMIT, TransactionState.COMPLETE_ABORT)
 
 
@@ -58,7 +61,10 @@ def begin_producer(
 
 
 def check_known(old: Transaction, known: ProducerEpoch | None) -> None:
-    """Raise PRODUCER_FENCED for a producer that has been replaced. `begin_producer` checks its epoch."""
+    """Raise PRODUCER_FENCED if `known` belongs to a producer that has been replaced.
+
+    The epoch is checked later, by `begin_producer`.
+    """
     if (
         known is not None
         and old.producer_epoch != -1

@@ -233,7 +233,11 @@ class BatchCleaner:
         return False
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
-        """Return whether the batch has its producer's last sequence number or, if no data is left, its epoch."""
+        """Return whether the batch must be kept to preserve its producer's state.
+
+        That is true for the producer's last data batch, which has its last sequence number. If the producer has no data
+        batch left, it is true for the transaction marker with its last epoch.
+        """
         last = self._producers[header[9]]
         if last.last_data_offset is not None:
             return header[0] + header[6] == last.last_data_offset

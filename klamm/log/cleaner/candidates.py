@@ -40,7 +40,10 @@ class Candidates:
         """The logs that were due at the last scan, dirtiest first."""
         self._checked_ms = -INT64_MAX
         self.ordered: dict[TopicPartition, int] = {}
-        """Logs with a forced pass, which ignores the dirty ratio. The value is the first dirty offset."""
+        """The logs for which a pass was forced, each with the offset at which its dirty range starts.
+
+        A forced pass ignores the dirty ratio.
+        """
 
     def check_again(self) -> None:
         """Force a new scan of all logs before the next log is chosen."""
@@ -56,7 +59,7 @@ class Candidates:
     ) -> Generator[None, None, tuple[TopicPartition, PartitionLog, Dirtiness] | None]:
         """Return the next log to clean and its dirty range, or None if no log is due. Yields between logs.
 
-        Kafka scans all logs before every pass. This scans them once per backoff interval.
+        Kafka scans all logs before every pass. klamm scans them only once per `backoff_ms`.
         """
         for key in list(self.ordered):
             if (ordered := self._ordered(key, now_ms)) is not None:
@@ -123,7 +126,10 @@ class Candidates:
     def _dirtiness(
         self, key: TopicPartition, log: PartitionLog, now_ms: int, end_offset: int = INT64_MAX
     ) -> Dirtiness | None:
-        """Return a log's dirty range, or None if it has none or cannot be read. An unreadable log is given up."""
+        """Return a log's dirty range, or None if it has no dirty range or cannot be read.
+
+        An unreadable log is marked as uncleanable.
+        """
         if log.log_dir.failure is not None:
             return None
         try:
@@ -173,8 +179,9 @@ class CleanOffsets(dict["TopicPartition", int]):
         self._is_read = False
 
     def read(self) -> None:
-        """Load the checkpoint files on first use, because logs may be truncated or deleted before the
-        cleaner starts.
+        """Load the checkpoint files, unless they are loaded already.
+
+        This happens on first use, not when the cleaner starts, because logs may be truncated or deleted before that.
         """
         if self._is_read:
             return

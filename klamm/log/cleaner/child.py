@@ -46,7 +46,7 @@ class _PassResult(NamedTuple):
 
 
 class CleanerChild:
-    """The child process of one cleaner thread, started for its first pass."""
+    """The child process that runs the passes of one cleaner thread. It is started when the first pass needs it."""
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
@@ -117,7 +117,7 @@ class CleanerChild:
 class ChildPass:
     """The counterpart of `CleaningPass` that runs in a child process.
 
-    `end_offset` and `stats` are set when `groups` ends.
+    `end_offset` and `stats` are set once the `groups` iterator is exhausted.
     """
 
     def __init__(
@@ -199,7 +199,7 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
 
 
 def _wait(orders: IO[bytes], seconds: float) -> None:
-    """Sleep for the throttle, and exit if the parent has exited.
+    """Sleep for `seconds` to throttle the pass. Exit this process if the parent has exited.
 
     The parent sends nothing while a group is being cleaned, so a readable pipe means end of file.
     """

@@ -76,7 +76,10 @@ class CleanedSegment:
         return self._stem + suffix + CLEANED_SUFFIX
 
     def note(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Add the next batch to the size and the indexes. `write` takes its bytes. Raises CleanedTooLarge."""
+        """Account for the next batch in the segment's size and indexes. Pass the batch's bytes to `write` separately.
+
+        Raises CleanedTooLarge.
+        """
         if max_timestamp > self._max_timestamp:
             self._max_timestamp, self._max_timestamp_offset = max_timestamp, last_offset
         if self._bytes_since_entry > self._interval_bytes:

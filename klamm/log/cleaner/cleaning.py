@@ -123,7 +123,10 @@ class CleaningPass:
         return self._disk.modified_ms(self._stem(segment) + LOG_SUFFIX)
 
     def _legacy_horizon_ms(self) -> int:
-        """Return the modification time up to which segments lose their tombstones in message formats 0 and 1."""
+        """Return the delete horizon for tombstones in message formats 0 and 1.
+
+        Such tombstones are removed from segments that were last modified at or before this time.
+        """
         clean = [segment for segment in self._plan.segments if segment.base_offset < self._plan.first_dirty_offset]
         return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms if clean else 0
 
@@ -199,11 +202,11 @@ _IN_TRANSACTION: Final = CONTROL | TRANSACTIONAL
 
 
 class _Full(Exception):
-    """The map has no space for the next key."""
+    """Raised when the offset map has no room for the next key."""
 
 
 class _Mapper:
-    """Puts the keys of a segment's batches into the map."""
+    """Adds the keys of a segment's batches to the offset map."""
 
     def __init__(
         self, offset_map: OffsetMap, start_offset: int, transactions: CleanedTransactions, stats: CleaningStats

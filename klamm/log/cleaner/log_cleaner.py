@@ -45,11 +45,14 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
-"""Smaller passes run on the cleaner thread, because starting a child process would take longer than the pass."""
-_SWAP_ATTEMPTS: Final = 20
-"""How often a swap is tried while a file is in use.
+"""The minimum size of a pass that runs in a child process.
 
-After that the pass is aborted, and a later pass redoes the work.
+Smaller passes run on the cleaner thread, because starting a child process would take longer than the pass.
+"""
+_SWAP_ATTEMPTS: Final = 20
+"""The maximum number of attempts to swap in a cleaned segment while a file is in use.
+
+After the last attempt, the pass is aborted, and a later pass redoes the work.
 """
 
 
@@ -116,9 +119,9 @@ class RunningPass:
             self.log.log_dir.disk.fsync_directory(self.log.directory)
 
     def is_as_planned(self) -> bool:
-        """Return whether the segments that remain to be replaced are still in the log with the same sizes.
+        """Return whether the segments that the pass has yet to replace are still in the log, with unchanged sizes.
 
-        Also False during a truncation, which may be reading them.
+        The result is also False while the log is being truncated, because the truncation may be reading these segments.
         """
         log = self.log
         if log.truncation.cuts:
@@ -220,7 +223,10 @@ class LogCleaner:
     # -- log changes --
 
     def does_retention_of(self, log: PartitionLog) -> bool:
-        """Return whether the cleaner applies retention to `log`, which it does if the log is compacted or in a pass."""
+        """Return whether the cleaner, not `LogDirs`, applies retention to `log`.
+
+        That is so if the log is compacted or is being cleaned.
+        """
         return log.config.is_compact or (log.topic, log.partition) in self.in_progress
 
     def forget(self, key: TopicPartition) -> None:
@@ -316,7 +322,11 @@ class LogCleaner:
         self._rest(worker, self.settings.backoff_ms)
 
     def _delete_old_segments(self) -> Iterator[None]:
-        """Apply retention to compacted logs: by log start offset, and with `compact,delete` also by age and size."""
+        """Apply retention to compacted logs.
+
+        Segments below the log start offset are deleted. If the cleanup policy is `compact,delete`, segments are also
+        deleted by age and size.
+        """
         now_ms = self._kafka_clock.time_ms()
         if 0 <= now_ms - self._swept_ms < self.settings.backoff_ms:
             return

@@ -29,7 +29,7 @@ class CleaningStats:
         self.bytes_read = self.bytes_written = self.map_bytes_read = 0
         self.messages_read = self.messages_written = self.map_messages_read = 0
         self.invalid_messages = 0
-        """Records without a key, which a compacted log cannot keep."""
+        """The number of records without a key. A compacted log cannot keep such records."""
         self.buffer_utilization = 0.0
 
     @property
@@ -65,7 +65,7 @@ class CleanerMetrics:
         self.max_compaction_delay_secs = 0
         self.max_dirty_percent = 0
         self.uncleanable_bytes: dict[str, int] = {}
-        """Keyed by log directory path, like `uncleanable_partitions_count`."""
+        """The number of uncleanable bytes in each log directory, by path."""
         self.uncleanable_partitions_count: dict[str, int] = {}
 
     def ran(self, stats: CleaningStats) -> None:

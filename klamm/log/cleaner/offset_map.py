@@ -16,9 +16,9 @@ from zlib import crc32
 from klamm.log.cleaner.plan import ENTRY_BYTES, check_map_size
 
 _DICT_ENTRY_BYTES: Final = 240
-"""The memory for a key of 64 bytes and its offset in a dict that has just grown."""
+"""The estimated memory of one dict entry: a key of 64 bytes and its offset, in a dict that has just been resized."""
 KEY_BYTES_MAX: Final = 63
-"""Keys up to this length are stored as they are, longer ones as a digest of 64 bytes."""
+"""The maximum length of a key that is stored unchanged. Longer keys are stored as a digest of 64 bytes."""
 _SCATTERED_PROBES: Final = 64
 
 
@@ -44,9 +44,12 @@ class OffsetMap:
         self.capacity = min(int(self.slots * load_factor), self.slots)
         """The maximum number of keys."""
         self.latest_offset = -1
-        """All records up to this offset are in the map."""
+        """The offset of the last record that the map covers.
+
+        The keys of all earlier records in the dirty range are in the map.
+        """
         self.offsets: dict[bytes, int] = {}
-        """The dict that holds the entries until `room` runs out."""
+        """Key -> latest offset. This dict holds the entries until `room` reaches 0, and the hash table takes over."""
         self._table: _Table | None = None
 
     def __len__(self) -> int:

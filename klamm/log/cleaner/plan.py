@@ -24,11 +24,18 @@ _INT32_MAX: Final = (1 << 31) - 1
 ENTRY_BYTES: Final = 24
 """The bytes per key in Kafka's offset map."""
 SEGMENTS_PER_GROUP: Final = 32
-"""Limits the renames in one event loop iteration, like `retention.SEGMENTS_AT_ONCE`."""
+"""The maximum number of segments that are merged into one.
+
+Replacing them takes several renames each, all in one event loop iteration. Retention has a similar limit,
+`SEGMENTS_AT_ONCE`.
+"""
 
 
 class CleanerSettings(NamedTuple):
-    """The broker settings `log.cleaner.*` that are not defaults of topic configs."""
+    """The cleaner's own broker settings (`log.cleaner.*`).
+
+    Settings that are only defaults for topic configs are not included.
+    """
 
     is_enabled: bool = True
     threads: int = 1
@@ -67,7 +74,10 @@ class PlannedSegment(NamedTuple):
 
 
 class LastRecord(NamedTuple):
-    """A live producer's epoch and the offset of its last data record, which is None if only a marker is left."""
+    """A live producer's epoch, and the offset of its last data record.
+
+    The offset is None if the log has only a transaction marker of that producer.
+    """
 
     last_data_offset: int | None
     producer_epoch: int
@@ -145,7 +155,8 @@ def _first_ms(log: PartitionLog, segment: LogSegment) -> int:
 
 
 def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[int]:
-    """Yield the delays until each dirty segment reaches the minimum and the maximum compaction lag.
+    """Yield, for each dirty segment, the time until it reaches the minimum compaction lag, and the time until it
+    reaches the maximum.
 
     A pass may become due at these times. Raises OSError.
     """

@@ -85,10 +85,10 @@ def kept_records(
     latest_offset: int,
     keeps_tombstones: bool,
 ) -> KeptRecords:
-    """Select the records that a pass keeps. `lookup` queries the offset map, which covers up to `latest_offset`.
+    """Select the records of a batch that compaction keeps.
 
-    All records after `latest_offset` are kept, and so is the latest record of each key unless it is an expired
-    tombstone.
+    `lookup` queries the offset map, which covers the offsets up to `latest_offset`. All records after that offset are
+    kept. An earlier record is kept if it is the latest of its key and is not an expired tombstone.
     """
     starts: list[int] = []
     keep = starts.append
@@ -152,11 +152,13 @@ def _check_end(position: int, end: int) -> None:
 def rewritten(
     data: bytes, starts: list[int], base_timestamp: int, fixed_timestamp: int | None, delete_horizon_ms: int | None
 ) -> tuple[bytes, int, int]:
-    """Encode the records at `starts` for a new batch. Return (records, base timestamp, max timestamp).
+    """Encode the records at the positions `starts` for a new batch. Return (records, base timestamp, max timestamp).
 
-    `base_timestamp` is the original batch's. `fixed_timestamp` is the log append time, or None for create time. As in
-    Kafka, the new base timestamp is the delete horizon (KIP-534) if there is one, and otherwise the first record's
-    timestamp.
+    `base_timestamp` is the base timestamp of the original batch. `fixed_timestamp` is the batch's log append time, or
+    None if it uses create time.
+
+    As in Kafka, the new base timestamp is the delete horizon (KIP-534) if there is one, and otherwise the first
+    record's timestamp.
     """
     new_base = delete_horizon_ms
     max_timestamp = NO_TIMESTAMP

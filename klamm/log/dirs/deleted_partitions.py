@@ -20,20 +20,26 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
 
 _STALE_MAX: Final = 4096
-"""With more stale partitions than this, the checkpoints are written even if no new partition needs it."""
+"""The maximum number of deleted partitions that a directory's checkpoints may still list.
+
+Beyond this number, the checkpoints are rewritten even if no new partition is waiting for that.
+"""
 
 
 class DeletedPartitions:
-    """Tracks the pending cleanup of deleted partitions. `settling` waits for it asynchronously, `settle_now` blocks."""
+    """Tracks the pending cleanup of deleted partitions.
+
+    To wait for a cleanup, use `settling` (asynchronous) or `settle_now` (blocking).
+    """
 
     def __init__(self, directories: Sequence[LogDir]) -> None:
         self._stale: dict[LogDir, set[TopicPartition]] = {directory: set() for directory in directories}
         """Partitions that are no longer in a directory, but may be in its checkpoints."""
         self._writes: dict[LogDir, Reply[None]] = {}
         self._busy: dict[TopicPartition, list[PartitionLog]] = {}
-        """Deleted logs with running jobs, by `_path_key`.
+        """The deleted logs whose background jobs are still running, by `_path_key`.
 
-        A partition that is moving between directories has two logs.
+        The value is a list, because a partition that is moving between directories has two logs.
         """
         self._renames: dict[LogDir, dict[TopicPartition, list[Callable[[], None]]]] = {}
         """Renames to retry because the partition's directory was in use, by log directory and `_path_key`."""
@@ -84,16 +90,18 @@ class DeletedPartitions:
         of_directory.pop(_path_key(key), None)
 
     def note_stale(self, directory: LogDir, keys: Iterable[TopicPartition]) -> None:
-        """Add partitions that are in the checkpoints of a directory, but not in the directory."""
+        """Record that these partitions are no longer in `directory`, but may still be listed in its checkpoints."""
         stale = self._stale[directory]
         stale.update(keys)
         if len(stale) > _STALE_MAX:
             self._write(directory)
 
     def settling(self, key: TopicPartition) -> Reply[None] | None:
-        """Return what a new partition named `key` must wait for, or None. Call this again when the wait is over.
+        """Return a reply that must resolve before a new partition named `key` can be created, or None if it can be
+        created now.
 
-        The reply fails with FileInUse if the partition can only be created later.
+        Call this again after the reply has resolved, because there may be more to wait for. The reply fails with
+        FileInUse if the partition can only be created later.
         """
         for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
@@ -146,5 +154,9 @@ def _rename_unless_removed(directory: LogDir, rename: Callable[[], None]) -> Non
 
 
 def _path_key(key: TopicPartition) -> TopicPartition:
-    """Lowercase the topic: on a case-insensitive file system, jobs of `Pay-0` would write into a new `pay-0`."""
+    """Return `key` with its topic in lower case.
+
+    On a case-insensitive file system, `Pay-0` and `pay-0` have the same path, so jobs of a deleted `Pay-0` would write
+    into a new `pay-0`.
+    """
     return key[0].lower(), key[1]

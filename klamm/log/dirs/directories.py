@@ -1,7 +1,8 @@
-"""The identity, health and shutdown state of a node's log directories, apart from the partitions in them.
+"""Manages the identity, health and shutdown state of a node's log directories. Their partitions are handled in
+`log_dirs.py`.
 
-All `meta.properties` files must agree before anything in the directories is used. A directory whose file is unreadable
-is taken offline. A directory that belongs to another node makes startup fail.
+All `meta.properties` files must agree before anything in the directories is used. A directory whose `meta.properties`
+is unreadable is taken offline. A directory that belongs to another node makes startup fail.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ class Directories:
         self.cordoned: frozenset[str] = frozenset()
         """Paths of the directories that get no new partitions (KIP-1066)."""
         self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
-        """The broker epoch stored by the last clean shutdown, for BrokerRegistration; -1 after an unclean one."""
+        """The broker epoch that the last clean shutdown stored, which is sent in BrokerRegistration.
+
+        It is -1 after an unclean shutdown.
+        """
         self._is_clean: dict[str, bool] | None = None
         self._clean_epochs: dict[str, int] = {}
 
@@ -54,7 +58,7 @@ class Directories:
         return properties
 
     def format(self, cluster_id: str, node_id: int) -> None:
-        """Write `meta.properties` into the directories without one, after `open`. Raises OSError."""
+        """Write `meta.properties` into each directory that lacks it. Call this after `open`. Raises OSError."""
         for directory in self.healthy:
             if directory.path not in self.directory_ids:
                 directory_id = self.entropy.uuid()

@@ -98,7 +98,10 @@ def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -
 
 
 def leave_alone(path: str) -> None:
-    """Warn about a future log that is kept unused, because its replica is not on this node."""
+    """Log a warning that a future log is ignored, for example because its replica is not on this node.
+
+    Its files are kept.
+    """
     _logger.warning("%s is an unfinished move of a replica, and not used", path)
 
 

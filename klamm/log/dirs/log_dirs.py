@@ -109,7 +109,8 @@ class LogDirs(Directories):
     ) -> None:
         """Set up the directories without opening them.
 
-        `metadata_path` is the metadata log's directory if that is not one of `paths`. It holds no other partitions.
+        `metadata_path` is the directory of the metadata log, if that directory is not among `paths`. Such a directory
+        holds no other partitions.
         """
         self.disk = disk
         self.runtime = runtime
@@ -136,9 +137,9 @@ class LogDirs(Directories):
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Lane(runtime.steps)
         self._deletions = Lane(runtime.steps)
-        """Runs retention that waits for a sync.
+        """The lane for segment deletions that must wait for a sync.
 
-        The separate lane keeps a slow disk from delaying the periodic rounds.
+        It is separate from the lane of the periodic rounds, so that a slow disk does not delay them.
         """
         self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
@@ -164,10 +165,13 @@ class LogDirs(Directories):
         progress: Progress | None = None,
         assigned_directory: AssignedDirectory | None = None,
     ) -> None:
-        """Open every partition on this thread, with recovery after an unclean shutdown. Raises LogDirError.
+        """Open every partition on the calling thread, and recover it if the last shutdown was unclean. Raises
+        LogDirError.
 
-        `config_of` returns a topic's config by name. `progress` is called with (done, total). `assigned_directory`
-        tells which partitions the metadata assigns to this node. All other partitions become strays.
+        - `config_of` returns a topic's config by name.
+        - `progress` is called with (done, total).
+        - `assigned_directory` tells which partitions the metadata assigns to this node. All other partitions become
+          strays.
         """
         loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
         do_at_once(loading.run(InlineIo()))
@@ -229,8 +233,10 @@ class LogDirs(Directories):
                 self._recovery_point_lowered(plan.directory)  # the old checkpoint must not cover new records
 
     def _add_loaded(self, log: PartitionLog, loading: LogLoader) -> None:
-        """Serve a loaded log. If two directories have the partition, prefer the non-empty copy, then the
-        assigned one.
+        """Start serving a loaded log.
+
+        If another directory has a copy of the same partition, a non-empty copy is preferred, and then the copy in the
+        directory that the metadata assigns.
         """
         other = self.get(log.topic, log.partition)
         if other is None:
@@ -333,11 +339,13 @@ class LogDirs(Directories):
         *,
         is_refill: bool = False,
     ) -> PartitionLog:
-        """Create a partition's log in the assigned directory, or else in the directory with the fewest partitions.
+        """Create a partition's log and return it. If the log exists with the same topic id, return the existing log.
 
-        An existing log with the same topic id is returned instead. `directory_id` is None or UNASSIGNED_DIR for a new
-        replica. `is_refill` marks the log as the replacement of a lost replica until `end_refill` is called. Raises
-        KafkaError (KAFKA_STORAGE_ERROR or INCONSISTENT_TOPIC_ID).
+        The log is created in the directory `directory_id`. For a new replica, that id is None or UNASSIGNED_DIR, and
+        the directory with the fewest partitions is used. `is_refill` marks the log as the replacement of a lost
+        replica, until `end_refill` is called.
+
+        Raises KafkaError (KAFKA_STORAGE_ERROR or INCONSISTENT_TOPIC_ID).
         """
         log = self.logs.get((topic, partition))
         if log is not None:
@@ -374,9 +382,9 @@ class LogDirs(Directories):
     def _candidates(self, topic: str, partition: int, directory_id: bytes | None) -> list[LogDir]:
         """Return the directories in which a new partition may be created, best first. Raises KAFKA_STORAGE_ERROR.
 
-        As in Kafka, if the assigned directory is gone (its disk was replaced, or it was removed from `log.dirs`), the
-        replica starts empty in another one. That is refused while any directory is offline, because the replica may be
-        there.
+        The assigned directory may be gone, because its disk was replaced or it was removed from `log.dirs`. As in
+        Kafka, the replica then starts empty in another directory. That is refused while any directory is offline,
+        because the offline directory may hold the replica.
         """
         if directory_id is not None and directory_id != UNASSIGNED_DIR:
             named = [d for d in self.online if self.directory_ids.get(d.path) == directory_id]
@@ -402,7 +410,11 @@ class LogDirs(Directories):
                 raise log.log_dir.fail(error) from error
 
     def settling(self, topic: str, partition: int) -> Reply[None] | None:
-        """Return the pending cleanup of a deleted partition with this name, on which `create` would block, or None."""
+        """Return a reply for the pending cleanup of a deleted partition with this name, or None if no cleanup is
+        pending.
+
+        Wait for the reply before calling `create`, which would otherwise block.
+        """
         return self._deleted.settling((topic, partition))
 
     def directory_id_of(self, topic: str, partition: int) -> bytes | None:

@@ -33,12 +33,17 @@ _logger = logging.getLogger("klamm.log.dirs.survey")  # a released name, which u
 _NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
 """Subdirectories of a Kafka log directory that are not loaded as partitions."""
 REFILLING: Final = "klamm.refilling"
-"""A marker file in the new directory of a lost replica, until the replica is in sync again. Kafka ignores it."""
+"""The name of the file that marks a partition directory as the replacement of a lost replica.
+
+The file is removed when the replica is in sync again. Kafka ignores it.
+"""
 _FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
 
 AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
-"""Maps (topic, partition, stored topic id or None) to the id of the log directory that the metadata assigns to the
-replica. Returns None if the metadata has no such replica on this node.
+"""A function that returns the id of the log directory to which the metadata assigns a replica.
+
+Its arguments are the topic, the partition, and the topic id stored on disk (or None). It returns None if the metadata
+has no such replica on this node.
 """
 
 
@@ -90,7 +95,7 @@ class DirectoryScan:
         self._strays: dict[TopicPartition, list[_PartitionDir]] = {}
         """Non-empty stray directories of replicas that the metadata assigns to this node."""
         self._emptied: list[_PartitionDir] = []
-        """Partition directories whose segments were removed from outside."""
+        """The partition directories whose segment files were deleted by something other than the broker."""
         self._dropped: list[_PartitionDir] = []
         self._others: list[_PartitionDir] = []
         for directory, is_clean in directories.items():
@@ -162,7 +167,10 @@ class DirectoryScan:
         return self.assigned_directory(*entry.key, topic_id)
 
     def _is_only_copy(self, strays: list[_PartitionDir]) -> bool:
-        """Return whether a stray is the only copy of its partition's records. An offline directory may hold another."""
+        """Return whether a stray directory holds the only copy of its partition's records.
+
+        The result is False while any log directory is offline, because that directory may hold another copy.
+        """
         first = strays[0]
         if len(strays) > 1 or self._has_offline or any(entry.key == first.key for entry in self._moved):
             return False
@@ -170,9 +178,9 @@ class DirectoryScan:
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
 
     def drop_placeholders(self, keys: Container[TopicPartition]) -> None:
-        """Schedule the partitions in `keys` for deletion by `prepare` if they are refills that are still empty.
+        """Mark the empty replacement logs of the partitions in `keys` for deletion by `prepare`. Raises OSError.
 
-        Raises OSError.
+        A replacement log is one that was created for a lost replica, and so has a `REFILLING` marker file.
         """
         for plan in self.plans:
             disk = plan.directory.disk
@@ -253,10 +261,10 @@ def has_records(disk: Disk, path: str) -> bool:
 
 
 def take_offline(directory: LogDir, error: OSError) -> None:
-    """Take a directory offline that could not be loaded completely.
+    """Take a directory offline because its logs could not all be loaded.
 
-    Raises LogDirError if the cause was a lack of file descriptors. That error leaves a directory online, and its
-    remaining partitions would then start empty, without their checkpoints.
+    If the cause was a lack of file descriptors, raise LogDirError instead. Such an error does not take a directory
+    offline, so the partitions that were not loaded would start empty, without their checkpoints.
     """
     failure = directory.fail(error)
     if directory.failure is None:

@@ -85,7 +85,10 @@ class Disk(Protocol):
 
     @property
     def is_memory(self) -> bool:
-        """Whether no call waits for a device, so that threads for writes and syncs would only add cost."""
+        """Whether the disk is in memory.
+
+        No call then waits for a device, so threads for writes and syncs would only add overhead.
+        """
         ...
 
     def open(self, path: str, *, create: bool = False) -> File:
@@ -357,7 +360,7 @@ class RealDisk:
 def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) -> None:
     """Run `call`, which renames or removes `path`, and retry while the file is in use.
 
-    `removed` is the path whose current file the call removes or replaces.
+    `removed` is the path of the file that the call deletes or overwrites.
     """
     pauses = list(_PAUSES_S) if wait else []
     while True:

@@ -28,7 +28,7 @@ class PowerCut(BaseException):
 
 @dataclass
 class Fault:
-    """A fault injected with `DiskFaults.fail`. `met` counts the operations that it has failed."""
+    """A fault injected with `DiskFaults.fail`. `met` is the number of operations that the fault has made fail."""
 
     operation: Operation
     error: int

@@ -43,8 +43,8 @@ class FaultyDisk(DiskFaults):
         super().__init__(sleep)
         self.sector_bytes = sector_bytes
         self.keeps_open_names = False
-        """If True, act like a Windows drive: refuse to rename, replace or remove an open or mapped file, or its
-        directory.
+        """Whether to imitate a Windows drive, which refuses to rename, replace or remove an open or mapped file, or the
+        directory that contains it.
         """
         self.refusals = 0
         """The number of operations that `keeps_open_names` has refused."""

@@ -1,6 +1,7 @@
-"""The artificial age that tests have added to records with the `advance` control.
+"""The artificial ages that tests have added to records with the `advance` control.
 
-Producers choose their records' timestamps, so only the offset shows whether a record was written before an advance.
+Ages are tracked by offset. Producers choose their records' timestamps, so a timestamp does not show whether a record
+was written before an advance.
 """
 
 from __future__ import annotations
@@ -12,7 +13,11 @@ from klamm.tuples import NamedTuple
 
 
 class Mark(NamedTuple):
-    """Makes the records below `end_offset`, with an epoch up to `leader_epoch`, older by `span_ms`."""
+    """One advance of a partition's age.
+
+    It adds `span_ms` to the age of the records that are below `end_offset` and have a leader epoch up to
+    `leader_epoch`.
+    """
 
     leader_epoch: int
     end_offset: int
@@ -20,7 +25,11 @@ class Mark(NamedTuple):
 
 
 class LogAges(NamedTuple):
-    """All artificial ages. `advances` applies to broker-assigned times, and `marks` is by (topic id, partition)."""
+    """All artificial ages of a node.
+
+    `advances` holds the clock advances, which apply to timestamps that the broker has assigned. `marks` holds the
+    advances of each partition's records, by (topic id, partition).
+    """
 
     advances: Advances = Advances()
     marks: Mapping[tuple[bytes | None, int], tuple[Mark, ...]] = {}

@@ -76,7 +76,7 @@ class LogDir:
         self.writer = writer
         self.flusher = flusher
         self.holds_partitions = True
-        """False for a directory with only the metadata log."""
+        """Whether the directory holds topic partitions. False for a directory that has only the metadata log."""
         self.ignores_case = False
         """Whether the file system is case-insensitive, as by default on macOS and Windows."""
         self.checkpoints = DirCheckpoints(self)
@@ -85,7 +85,7 @@ class LogDir:
         self.on_failure: Callable[[LogDir], None] | None = None
         self.on_recovery_point_lowered: Callable[[LogDir, bool], None] | None = None
         self.producer_id_expiration_ms = 86_400_000
-        """Producers are forgotten when their last record is older than this."""
+        """The time after a producer's last record at which the producer is forgotten (`producer.id.expiration.ms`)."""
         self.ages = LogAges()
         self._lock: Lock | None = None
         self._made: list[str] = []
@@ -97,7 +97,7 @@ class LogDir:
 
     @property
     def forget_producers_before_ms(self) -> int:
-        """The timestamp before which a producer's last record makes the producer expire."""
+        """The cutoff time for producer expiry. A producer expires if its last record is older than this timestamp."""
         return self.clock.time_ms() - self.producer_id_expiration_ms
 
     # -- opening and closing --
@@ -194,10 +194,11 @@ class LogDir:
             return {}
 
     def recovery_point_lowered(self, *, is_start_lower: bool = False) -> None:
-        """Lower the checkpoint after a log was truncated below its recovery point, before anything is appended.
+        """Rewrite the recovery point checkpoint after a log was truncated below its recovery point. Call this before
+        the next append.
 
-        Pass `is_start_lower` if the log was also truncated below its start offset. Recovery would delete all records of
-        a log whose start offset is beyond its end.
+        Set `is_start_lower` if the log was also truncated below its log start offset, so that this checkpoint is
+        lowered too. Otherwise, recovery would find a start offset beyond the log's end, and delete all records.
         """
         if self.on_recovery_point_lowered is not None:
             self.on_recovery_point_lowered(self, is_start_lower)
@@ -223,7 +224,11 @@ class LogDir:
         return self.storage_error()
 
     def _note_refusal(self, path: str) -> None:
-        """Warn once per file, at the second refusal. The first is usually caused briefly by klamm's own threads."""
+        """Count a refused rename or removal of a file that is in use, and log a warning on the file's second refusal.
+
+        The first refusal is not logged, because its usual cause is that one of klamm's own threads has the file open
+        briefly.
+        """
         if len(self._refusals) >= _REFUSED_FILES_MAX and path not in self._refusals:
             self._refusals.clear()
         self._refusals[path] += 1
@@ -309,7 +314,10 @@ class DirCheckpoints:
         self.offsets_of_logs: Callable[[str], Mapping[TopicPartition, int | None]] = lambda _: {}
         """Given a checkpoint's name, returns each log's offset for it, or None for a log that needs no entry."""
         self.is_complete = False
-        """Whether all logs are loaded. Until then, a write keeps the file's entries for the logs that are not."""
+        """Whether all logs are loaded.
+
+        Until then, a checkpoint write keeps the existing entries of the logs that are not loaded yet.
+        """
         self.cleaned: Callable[[], Mapping[TopicPartition, int]] | None = None
         """Returns the cleaner's offsets for CLEANER_OFFSET. Without a cleaner that file is not written."""
         self._directory = directory

@@ -29,7 +29,7 @@ class FileNode:
         self.changes: list[Change] = []
         """The changes since the last sync, oldest first."""
         self.is_diverged = False
-        """Whether reads return changes that no sync will ever write, because a sync has failed."""
+        """Whether the cached content has changes that will never reach the disk, because a sync has failed."""
         self.is_protected = False
         self.frozen: bytes | None = None
         self.modified_ms = 0
@@ -152,7 +152,9 @@ def replayed(image: bytes, changes: Iterable[Change]) -> bytes:
 
 
 class DirectoryNode:
-    """The names in one directory, as processes see them and at the last sync."""
+    """The entries of one directory, in two versions: the current ones that processes see, and the ones that are synced
+    to disk.
+    """
 
     __slots__ = ("names", "synced")
 
@@ -191,7 +193,10 @@ class DirectoryTree:
         self._sync(lambda step: any(entry[0] is directory for entry in step))
 
     def sync_file(self, node: FileNode) -> None:
-        """Sync the name changes that an fsync of this file implies, which is none without a journal."""
+        """Sync the name changes that an fsync of this file also makes durable.
+
+        Without a journal (`is_ordered`), there are none.
+        """
         if self.is_ordered and self.pending:
             self._sync(lambda step: any(entry[2] is node for entry in step))
 

@@ -82,11 +82,12 @@ class LeaderEpochs:
         self.truncate_from_end(offset)
 
     def confirm(self, epoch: int, offset: int, end_offset: int) -> None:
-        """Record that recovery found the first batch of `epoch` at `offset`, after a batch that ends at `end_offset`.
+        """Record that recovery found the first batch of `epoch` at `offset`. `end_offset` is the end of the preceding
+        batch.
 
-        Compaction may have removed the first batches of this epoch, and whole epochs before it. Their start offsets are
-        then known only from the entries that `doubt_from` set aside. Those entries are used if they include this epoch,
-        and are discarded as outdated otherwise.
+        Compaction may have removed the first batches of this epoch, and whole epochs before it. The start offsets of
+        these epochs are then known only from the entries that `doubt_from` set aside. If those entries include `epoch`,
+        they are restored. Otherwise they are discarded as outdated.
         """
         between = [entry for entry in self._doubted if entry[0] <= epoch and end_offset <= entry[1] <= offset]
         if between and between[-1][0] == epoch:

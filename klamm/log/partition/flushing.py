@@ -41,9 +41,11 @@ class FlushState:
         """Start tracking a log. `directory` is the partition's directory, and `root` is its log directory."""
         self._disk, self._directory, self._root = disk, directory, root
         self.synced_offset = synced_offset
-        """All records below this offset are synced."""
+        """The offset below which all records are synced."""
         self.required_offset = 0
-        """Records below this offset count as replicated or committed only once they are synced (`flush.messages`)."""
+        """The offset below which records must be synced before they count as replicated or committed
+        (`flush.messages`).
+        """
         self.last_flush_ms = now_ms
         self.is_running = False
         self.has_new_files = has_new_files
@@ -62,7 +64,9 @@ class FlushState:
 
     @property
     def recovery_point(self) -> int:
-        """The offset below which all records and sealed segments' indexes are synced, so recovery can skip them."""
+        """The offset below which recovery can skip the log, because the records and the indexes of sealed segments are
+        synced.
+        """
         return min(self.synced_offset, self._sealing[0]) if self._sealing else self.synced_offset
 
     def request(self, end_offset: int, required_offset: int) -> Reply[None]:
@@ -111,9 +115,10 @@ class FlushState:
     # -- log changes --
 
     def segment_sealed(self, base_offset: int) -> None:
-        """Keep the recovery point at or below a sealed segment until `sealed_segment_synced`.
+        """Record that a segment was sealed, and that its indexes are not synced yet.
 
-        Later flushes may start after this segment.
+        The recovery point stays at or below the segment's base offset until `sealed_segment_synced` is called, even if
+        later flushes sync records beyond the segment.
         """
         self._sealing.append(base_offset)
 

@@ -107,7 +107,10 @@ class LogJobs:
 
 
 class _Retried:
-    """A job of `submit_until_done`. This is a class because a closure that resubmits itself is a reference cycle."""
+    """A job that `submit_until_done` retries until it succeeds.
+
+    This is a class because a closure that resubmits itself would form a reference cycle.
+    """
 
     __slots__ = ("_is_needed", "_jobs", "_succeeded", "_work")
 

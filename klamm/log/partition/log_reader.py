@@ -15,9 +15,11 @@ _POSITIONS_KEPT: Final = 64
 
 
 class FetchData(NamedTuple):
-    """Whole batches as they are in the log, from the one with the requested offset.
+    """The result of a read: whole batches as stored in the log, starting with the batch that contains the requested
+    offset.
 
-    `data` is a view of a mapped file or a copy. `aborted` lists the aborted transactions in it, if requested.
+    `data` is a view of a mapped file, or a copy. `aborted` lists the aborted transactions in `data`, if the read asked
+    for them.
     """
 
     data: bytes | bytearray | memoryview
@@ -28,7 +30,10 @@ EMPTY: Final = FetchData(b"")
 
 
 class LogReader:
-    """Finds batches, and caches the positions where reads ended: most reads continue at one of them."""
+    """Finds the batches for an offset.
+
+    It caches the file positions at which reads ended, because most reads continue from there.
+    """
 
     __slots__ = ("_positions", "_segments")
 
@@ -110,7 +115,10 @@ class LogReader:
         self._positions.clear()
 
     def _aborted(self, log_end_offset: int, segment: LogSegment, offset: int, end: int) -> list[AbortedTxn]:
-        """Return the aborted transactions from `offset` to the position `end`. As in Kafka, a few more may follow."""
+        """Return the aborted transactions in the data between `offset` and the byte position `end` of `segment`.
+
+        As in Kafka, the result may also include a few transactions that begin after `end`.
+        """
         upper_bound = segment.upper_bound(end)
         if upper_bound is None:
             following = self._segments.after(segment)

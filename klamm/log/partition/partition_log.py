@@ -51,9 +51,9 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 LARGE_WRITE_BYTES: Final = 262144
-"""Batches of this size or more go to the writer thread, and the log keeps their buffers until they are written.
+"""The minimum size of a batch that is written on the writer thread. The log keeps its buffer until the write is done.
 
-Handing a smaller batch to the thread takes longer than writing it.
+Smaller batches are written inline, because handing them to the thread would take longer than the write.
 """
 SEGMENTS_AT_ONCE: Final = 32
 """The most segments that are deleted in one call. Renaming their files takes a few milliseconds."""
@@ -67,9 +67,11 @@ _new: Final = tuple.__new__
 class Appended(NamedTuple):
     """The result of an append.
 
-    `log_append_time_ms` is -1 unless the topic uses log append time or the batch is a duplicate. `written` is None if
-    the bytes are in the file; otherwise the write, or a flush that the topic requires, is pending, and the response
-    must wait for it. For a duplicate, the offsets are those of the original batch.
+    `log_append_time_ms` is -1 unless the topic uses log append time or the batch is a duplicate. For a duplicate, the
+    offsets are those of the original batch.
+
+    `written` is a reply that the response must wait for. It resolves when the batch is written, and also flushed if the
+    topic requires that. It is None if there is nothing to wait for.
     """
 
     base_offset: int
@@ -195,10 +197,12 @@ class PartitionLog:
     ) -> Appended:
         """Append the single batch in `batches`, setting its offsets and leader epoch in place.
 
-        `batches` must be writable. A batch of LARGE_WRITE_BYTES or more must not change until `written` resolves. A
-        smaller buffer can be reused on return. `origin` is `validation.CLIENT`, `COORDINATOR` or `RAFT_LEADER`. With
-        `at_once`, a batch whose validation would block the event loop raises TakesLong. The caller then runs
-        `validation.prepare` on a thread, and passes the result to `append_prepared`.
+        `batches` must be writable. If the batch has LARGE_WRITE_BYTES or more, the buffer must not change until
+        `written` resolves. A smaller buffer can be reused as soon as this method returns. `origin` is
+        `validation.CLIENT`, `COORDINATOR` or `RAFT_LEADER`.
+
+        If `at_once` is true and validating the batch would block the event loop, this raises TakesLong. The caller then
+        runs `validation.prepare` on a thread, and passes the result to `append_prepared`.
 
         Raises KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE,
         UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE,
@@ -294,10 +298,12 @@ class PartitionLog:
         return Appended(batch.first_offset, batch.last_offset, batch.timestamp, self.log_start_offset, written, True)
 
     def begin_epoch(self, leader_epoch: int) -> None:
-        """Start a leader epoch at the log end when this replica becomes the leader, before any append (KIP-101).
+        """Start a leader epoch at the log end. Call this when the replica becomes the leader, before any append
+        (KIP-101).
 
-        Batches from the previous leader that are waiting for a truncation would land after that point, so they are
-        dropped. That is safe, because this replica has never acknowledged them.
+        Batches from the previous leader may still be waiting for a truncation to finish. They are dropped, because they
+        would be appended after the start of the new epoch. That is safe, because this replica has never acknowledged
+        them.
         """
         self.truncation.refuse_appends(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the leader has changed"))
         self.epochs.assign(leader_epoch, self.next_offset)
@@ -460,9 +466,10 @@ class PartitionLog:
         return self.pending_writes[-1][3] if self.pending_writes else None
 
     def _undo_append(self, offset: int, segment: LogSegment, position: int) -> None:
-        """Undo an append that failed before its first byte was written: forget `offset` and all later ones.
+        """Undo an append that failed before its first byte was written, by forgetting `offset` and all later offsets.
 
-        `position` is that of its first batch in `segment`. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        `position` is the byte position of the append's first batch in `segment`. Raises KafkaError:
+        KAFKA_STORAGE_ERROR.
         """
         log_dir = self.log_dir
         try:
@@ -513,12 +520,14 @@ class PartitionLog:
         copied: bool = False,
         is_cut: bool = False,
     ) -> FetchData:
-        """Read whole batches, from the one that contains `offset` up to `max_offset` (default: the high watermark).
+        """Read whole batches, starting with the batch that contains `offset`.
 
-        Returns at most `max_bytes`, but with `min_one` at least one batch of any size. `aborted` also lists the aborted
-        transactions among the batches. The data may be a view of a mapped file, which must only be passed to the
-        kernel. Set `copied` to read it in this process. `is_cut` fills up `max_bytes` with a partial batch, as Kafka
-        does.
+        - `max_bytes` limits the size of the result. With `min_one`, the first batch is returned even if it is larger.
+        - `max_offset` is where the read stops. The default is the high watermark.
+        - With `aborted`, the result also lists the aborted transactions among the batches.
+        - With `copied`, the data is a copy. Otherwise it may be a view of a mapped file, which only the kernel may
+          read.
+        - With `is_cut`, a partial batch is added to fill up `max_bytes`, as Kafka does.
 
         Raises KafkaError: OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR.
         """
@@ -574,7 +583,10 @@ class PartitionLog:
 
     @property
     def committable_end(self) -> int:
-        """This replica's limit for the high watermark: the end of what is written, and synced if that is required."""
+        """The highest offset that this replica can count as committed.
+
+        It is the log end offset, or the synced offset while `flush.messages` requires a sync.
+        """
         flushing = self.flushing
         if flushing.required_offset > flushing.synced_offset:
             return max(self.high_watermark, min(self.log_end_offset, flushing.synced_offset))
@@ -630,8 +642,9 @@ class PartitionLog:
     def roll(self, first_offset: int = 0) -> LogSegment:
         """Seal the active segment and start a new one at the next offset. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
-        `first_offset` is the next batch's base offset, and is used instead if it is higher. Segments store offsets as
-        int32 relative to their base offset, and compaction may leave a larger gap than that before a batch.
+        If `first_offset`, the base offset of the next batch, is higher than the next offset, the new segment starts
+        there. This is needed because segments store offsets as int32 relative to their base offset, and compaction may
+        leave a gap that is too large for that.
         """
         if self.truncation.cuts:
             self.truncation.settle()
@@ -723,7 +736,7 @@ class PartitionLog:
         segment.set_added_age(self.added_ms(segment.base_offset) if segment.size else 0)
 
     def remove_expired_producers(self, now_ms: int) -> None:
-        """Forget the producers without a record for `producer.id.expiration.ms`."""
+        """Forget the producers that have not written a record for `producer.id.expiration.ms`."""
         added_ms = self._added_to_producer if self.log_dir.ages.marks else None
         self.producers.remove_expired(now_ms - self.log_dir.producer_id_expiration_ms, added_ms)
 
@@ -760,10 +773,12 @@ class PartitionLog:
 
     @property
     def is_deletion_waiting(self) -> bool:
-        """Whether a segment below the log start offset must stay until a job has synced the next segment's name.
+        """Whether a segment below the log start offset cannot be deleted yet, because the next segment's file name is
+        not synced.
 
-        Without records, only a segment's name shows where the log ends. A file system that reorders changes of names
-        could keep the deletion in a power cut and lose the new segment, and the log would restart at offset 0.
+        In a log without records, only the segment's file name shows the log end offset. In a power cut, a file system
+        that reorders name changes could keep the deletion but lose the new segment. The log would then restart at
+        offset 0.
         """
         names = self.flushing.unsynced_names
         return bool(names) and names[0] <= self.log_start_offset
@@ -841,9 +856,10 @@ class PartitionLog:
     # -- truncation: first in memory, then the files on the flusher (`truncation.py`) --
 
     def take_gap(self) -> int | None:
-        """Return the offset from which a power cut may have lost records although later ones exist, and forget it.
+        """Return the first offset of a gap that recovery has found, or None. Later calls return None.
 
-        A follower fetches again from there. A leader has no other source, so it keeps the gap.
+        Such a gap means that a power cut may have lost records although later records exist. A follower fetches again
+        from that offset. A leader has no other source for the records, so the gap remains in its log.
         """
         offset, self.gap_offset = self.gap_offset, None
         return offset

@@ -26,14 +26,17 @@ if TYPE_CHECKING:
 INT64_MIN: Final = -INT64_MAX - 1
 
 WALKED_AT_ONCE_BYTES: Final = 1 << 22 if native.IS_ON else 1 << 17
-"""The most record data that is validated on the event loop. It takes a few milliseconds, even with tiny records."""
+"""The maximum size of record data that is validated on the event loop.
+
+That much takes a few milliseconds, even with tiny records.
+"""
 DECOMPRESSED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
 """The most data that is decompressed on the event loop, which takes a few milliseconds."""
 SMALL_BYTES: Final = 1 << 17
-"""Batches that decompress to at most this size are decompressed in one call."""
+"""The maximum decompressed size of a batch that is decompressed in a single call."""
 REBUILT_AT_ONCE_BYTES: Final = 1 << 14
 RECORD_ERRORS_MAX: Final = 1000
-"""The most record errors in a response. Kafka lists all of them, which can be a million."""
+"""The maximum number of record errors in a Produce response. Kafka lists all errors, and there can be a million."""
 _WITHOUT_KEY: Final = "Compacted topic cannot accept message without key"
 
 
@@ -124,9 +127,11 @@ def open_small(codec: int, payload: RecordBytes) -> bytes | None:
 
 
 def stored_form(batch: Batch, view: memoryview, config: LogConfig, now_ms: int, *, at_once: bool) -> memoryview:
-    """Validate the records of `batch`, and return the bytes to store: `view` with a corrected header, or a new batch.
+    """Validate the records of `batch`, and return the bytes to store: either `view` with a corrected header, or a new
+    batch.
 
-    Raises KafkaError, InvalidRecords for invalid records, and with `at_once` TakesLong.
+    Raises InvalidRecords for invalid records, and KafkaError for other errors. If `at_once` is true, raises TakesLong
+    for a batch that would block the event loop.
     """
     codec = batch.compression
     target = codec if config.target_codec is None else config.target_codec
@@ -235,7 +240,10 @@ def _out_of_range(timestamp: int, offset: int, config: LogConfig, now_ms: int) -
 
 
 def _claimed(record: Record, is_exact: bool) -> str:
-    """Return Kafka's message for a producer that sets LogAppendTime. It names Kafka's record class."""
+    """Return Kafka's error message for a record whose producer has set the timestamp type to LogAppendTime.
+
+    The message includes the name of Kafka's Java record class.
+    """
     kind, null_size = ("DefaultRecord", 0) if is_exact else ("PartialDefaultRecord", -1)
     key, value = (null_size if part is None else len(part) for part in (record.key, record.value))
     return (
@@ -276,7 +284,9 @@ def _rebuild(
 
 
 def _begins_with_its_base(data: memoryview, position: int) -> bool:
-    """Return whether the first record's timestamp delta is 0, as with all clients but not all handmade batches."""
+    """Return whether the first record's timestamp delta is 0. All clients write batches that way, but a handmade batch
+    may differ.
+    """
     while data[position] > 127:
         position += 1
     return data[position + 2] == 0  # after the length and the attributes

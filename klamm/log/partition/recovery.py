@@ -46,11 +46,14 @@ _COPY_BYTES: Final = 1 << 20
 _INDEX_SUFFIXES: Final = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 _LEFTOVERS: Final = (DELETED_SUFFIX, ".cleaned", ".tmp")
 _SNAPSHOT_BEING_DELETED: Final = ".checkpoint.deleted"
-"""A snapshot of the metadata log, which has its own recovery."""
+"""The suffix of a metadata snapshot that is being deleted. The metadata log's own recovery removes such files."""
 
 
 class MisplacedSegment(OSError):
-    """A segment with valid batches that belong below it. The file has a wrong name, so it must not be truncated."""
+    """Raised for a segment whose valid batches have offsets below its base offset.
+
+    Only the file name is wrong, so recovery must not truncate the file.
+    """
 
 
 def open_log(
@@ -71,10 +74,12 @@ def open_log(
 ) -> PartitionLog:
     """Open the log at the path `directory`, creating it if it is missing. Raises OSError or InconsistentTopicId.
 
-    `is_clean` says whether the last shutdown was clean. The offsets come from the checkpoints, and are 0 without one.
-    Records below `cleaned_offset` were compacted. `topic_id` must match `partition.metadata`, or is written there if
-    the file is missing. `stored_topic_id` is the file's id if the caller has already read it. If `obsolete` is given,
-    obsolete producer snapshots are not removed, and their paths are added to it.
+    - `is_clean` says whether the last shutdown was clean.
+    - The offset arguments come from the checkpoint files, and are 0 if there is no entry.
+    - Records below `cleaned_offset` were compacted.
+    - `topic_id` must match `partition.metadata`. If that file is missing, it is written with this id.
+    - `stored_topic_id` is the id in that file, if the caller has already read it.
+    - If `obsolete` is given, obsolete producer snapshots are not removed. Their paths are added to it instead.
     """
     disk = log_dir.disk
     if stored_topic_id is None:
@@ -280,9 +285,10 @@ def _end(segment: LogSegment) -> int:
 
 
 def _trim(segment: LogSegment, next_offset: int) -> None:
-    """Remove the unused preallocated space of the last segment below the recovery point.
+    """Remove the unused preallocated space from the last segment below the recovery point.
 
-    All its records were synced when it was sealed, but the truncation at that time may not have reached the disk.
+    The segment's records were all synced when it was sealed. Its file was trimmed at that time too, but the trim may
+    not have reached the disk.
     """
     offset, position = segment.end()
     if offset == next_offset and position < segment.size:
@@ -293,7 +299,10 @@ def _trim(segment: LogSegment, next_offset: int) -> None:
 
 
 def _first_to_read(segments: list[LogSegment], recovery_point: int) -> int:
-    """Return the index of the segment with the recovery point, or of the one before if the two overlap."""
+    """Return the index of the first segment that recovery must read.
+
+    That is the segment that contains the recovery point, or its predecessor if the two overlap.
+    """
     first = max(len(segments) - 1, 0)
     while first > 0 and segments[first].base_offset > recovery_point:
         first -= 1
@@ -354,9 +363,10 @@ def _recover(
 
 
 def _overlaps(segment: LogSegment, previous_end: int) -> bool:
-    """Return whether a segment's first batch overlaps the previous segment. A low file name alone does not count.
+    """Return whether the segment's first batch starts below `previous_end`, the end offset of the previous segment.
 
-    An overlap occurs when a power cut brings back a segment that an interrupted truncation had removed.
+    It is no overlap if only the offset in the file name is that low. An overlap occurs when a power cut brings back a
+    segment that an interrupted truncation had removed.
     """
     if segment.base_offset >= previous_end:
         return False

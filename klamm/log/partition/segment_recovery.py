@@ -33,9 +33,9 @@ _SIZE_MIN: Final = HEADER_SIZE - LOG_OVERHEAD
 _WINDOW_BYTES: Final = 1 << 18
 """The read size. It is small enough that the data is still in the CPU cache when its CRC is computed."""
 _BATCH_IN_WINDOW_MAX: Final = 1 << 22
-"""Larger batches are read and checked in pieces."""
+"""The maximum size of a batch that is read at once. Larger batches are read and checked in pieces."""
 _OFFSET_SPAN_MAX: Final = (1 << 31) - 1
-"""A segment stores offsets as int32 relative to its base offset."""
+"""The maximum distance of an offset from its segment's base offset. Segments store this distance as an int32."""
 
 
 def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState) -> ValidPart:

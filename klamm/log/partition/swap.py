@@ -28,10 +28,10 @@ _LOG_SWAP: Final = LOG_SUFFIX + SWAP_SUFFIX
 
 
 def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
-    """Finish or undo each swap in a partition's directory.
+    """Finish or undo each interrupted swap in a partition's directory. Raises OSError.
 
-    `names` are the files in the directory; returns those that are there afterwards. Call this before anything else
-    reads the segments. Raises OSError.
+    `names` are the file names in the directory. The result is the file names that exist afterwards. Call this before
+    anything else reads the segments.
     """
     if not any(name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) for name in names):
         return names
@@ -56,11 +56,13 @@ def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
 
 
 def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str], old: list[LogSegment]) -> list[str]:
-    """Replace `old` by the cleaned segment, which is synced with `.cleaned` names; returns the paths to delete.
+    """Replace the segments `old` with the cleaned segment. Return the paths of the files to delete later.
 
-    Runs on the event loop without a break, so that reads find either the old segments or the new one. Views of the old
-    files stay valid. `suffixes` are those of the new segment's files. Raises OSError; for a file in use, nothing has
-    changed.
+    The cleaned segment must be synced and still have its `.cleaned` names. `suffixes` are the suffixes of its files.
+    This runs on the event loop without yielding, so that reads find either the old segments or the new one. Views of
+    the old files stay valid.
+
+    Raises OSError. If the error is that a file is in use, nothing has changed.
     """
     disk, directory = log.log_dir.disk, log.directory
     stem = f"{directory}/{file_stem(base_offset)}"

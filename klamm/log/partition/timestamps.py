@@ -1,6 +1,6 @@
 """Finds offsets by timestamp, for ListOffsets.
 
-The time index limits the search to a few batches, and only the one with the result is decompressed.
+The time index limits the search to a few batches. Only the batch that contains the matching record is decompressed.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ def _search(segment: LogSegment, timestamp: int, start_offset: int) -> Timestamp
 
 
 def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampOffset | None:
-    """Return the batch's first record that reaches `timestamp` and `start_offset`, or None.
+    """Return the batch's first record with a timestamp of at least `timestamp` and an offset of at least
+    `start_offset`, or None.
 
     Raises InvalidRecord or CompressionError.
     """

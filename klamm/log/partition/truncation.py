@@ -50,7 +50,10 @@ class FileCut:
         offsets: range,
         finished: Callable[[FileCut], None],
     ) -> None:
-        """Prepare the job. `segments` and `offsets` are what remains of the log. `finished` is called at the end."""
+        """Prepare the job. `segments` and `offsets` describe the log after the truncation.
+
+        `finished` is called when the job ends.
+        """
         self.finished = finished
         self.last = last = segments.last
         self.checkpoints: list[str] = []

@@ -25,11 +25,16 @@ CLIENT: Final = 0
 COORDINATOR: Final = 1
 """The origin of a batch: the broker itself (offset commits, transaction markers, coordinator state)."""
 RAFT_LEADER: Final = 2
-"""The origin of a batch: the leader of the metadata quorum. The batch has its epoch, and size limits do not apply."""
+"""The origin of a batch: the leader of the metadata quorum.
+
+Such a batch already has its leader epoch, and is exempt from size limits.
+"""
 
 
 class NotOneBatch(KafkaError):
-    """An append is not exactly one batch of version 2. Kafka refuses it without checking the log."""
+    """Raised if an append is not exactly one batch in format 2. Kafka refuses such an append before it
+    checks the log.
+    """
 
     def __init__(self, message: str) -> None:
         super().__init__(errors.INVALID_RECORD, message)

@@ -12,7 +12,11 @@ NO_TXN: Final = -1
 
 
 class BatchMetadata(NamedTuple):
-    """A batch that a producer has appended. `offset_delta` is last minus first, for both offsets and sequences."""
+    """A batch that a producer has appended.
+
+    `offset_delta` is the distance from the batch's first offset to its last. The sequence numbers have the same
+    distance.
+    """
 
     last_sequence: int
     last_offset: int
@@ -44,7 +48,7 @@ class ProducerStateEntry(NamedTuple):
     last_timestamp: int = NO_TIMESTAMP
     current_txn_first_offset: int = NO_TXN
     rows: tuple[BatchRow, ...] = ()
-    """`batches` in their stored form."""
+    """The producer's last batches as plain tuples. The `batches` property returns them as `BatchMetadata`."""
 
     @property
     def batches(self) -> list[BatchMetadata]:

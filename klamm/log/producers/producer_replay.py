@@ -31,8 +31,8 @@ _SEQUENCE_MAX: Final = 0x7FFFFFFF
 class ProducerSnapshots:
     """The producer snapshot files in a partition's directory, by offset.
 
-    A producer is loaded only if its last record is newer than `forget_before_ms` or its transaction is open. If
-    `obsolete` is given, files are not removed, and their paths are added to it.
+    A producer is loaded only if its last record is newer than `forget_before_ms` or it has an open transaction. If the
+    set `obsolete` is given, obsolete files are not removed. Their paths are added to that set instead.
     """
 
     def __init__(
@@ -65,7 +65,11 @@ class ProducerSnapshots:
             self._remove(offset)
 
     def remove_strays(self, base_offsets: set[int]) -> None:
-        """Remove the snapshots at which no segment begins, except one at the log's end from a clean shutdown."""
+        """Remove the snapshots whose offset is not the base offset of a segment.
+
+        The newest such snapshot is kept if it is in the last segment, because a clean shutdown writes one at the log
+        end.
+        """
         strays = sorted(offset for offset in self._names if offset not in base_offsets)
         if strays and strays[-1] >= max(base_offsets):
             del strays[-1]
@@ -144,9 +148,10 @@ def load_producers(
     end: int,
     keep_at: Collection[int] = (),
 ) -> int:
-    """Rebuild the producer state at offset `end`. Return the newest snapshot's offset, or else the log start `start`.
+    """Rebuild the producer state at offset `end`.
 
-    Missing snapshots at the base offsets in `keep_at` are written during the replay.
+    Return the offset of the newest snapshot, or the log start offset `start` if there is no snapshot. If a base offset
+    in `keep_at` has no snapshot, one is written during the replay.
     """
     offset = snapshots.load(producers, end, start)
     if offset < end:

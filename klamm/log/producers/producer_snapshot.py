@@ -1,8 +1,15 @@
-"""Producer snapshots (`<offset>.snapshot`): the producers' state of a log at the offset in the name.
+"""Reads and writes producer snapshots (`<offset>.snapshot`), which store a log's producer state at the offset in the
+name.
 
-int16 version 1, uint32 CRC-32C of everything after it, int32 count, and 46 bytes for each producer: int64 producer id,
-int16 epoch, int32 last sequence, int64 last offset, int32 offset delta, int64 timestamp, int32 coordinator epoch, int64
-first offset of the open transaction (-1 if there is none). It has only the newest of the last five batches.
+A file starts with the version 1 (int16), the CRC-32C of the rest of the file (uint32), and the producer count (int32).
+Each producer then takes 46 bytes:
+
+- producer id (int64) and epoch (int16)
+- last sequence (int32), last offset (int64), offset delta (int32) and timestamp (int64) of its newest batch
+- coordinator epoch (int32)
+- first offset of its open transaction (int64), or -1 if there is none
+
+Of a producer's last five batches, only the newest is stored.
 """
 
 from __future__ import annotations

@@ -35,7 +35,10 @@ _MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
 """Unpacks a marker batch in the layout that all brokers write, from the attributes field on."""
 _MARKER_SIZE: Final = 78
 _FORM: Final = (b"\x20\0\0\0\x08\0\0", b"\x0c\0\0", 0)
-"""The constant bytes of such a marker: lengths, timestamp and offset deltas, key and value versions, no headers."""
+"""The bytes that are the same in every marker that `_MARKER` unpacks.
+
+They encode the lengths, the timestamp and offset deltas, the key and value versions, and a header count of 0.
+"""
 
 
 class CompletedTxn(NamedTuple):
@@ -103,9 +106,14 @@ class ProducerState:
     def __init__(self) -> None:
         self.producers: dict[int, ProducerStateEntry] = {}
         self.former: dict[int, tuple[int, int]] = {}
-        """Producer id -> its epoch and last sequence number before a test's `reset` or `restore` deleted batches."""
+        """Producer id -> the (epoch, last sequence number) that the producer had before a test's `reset` or `restore`
+        deleted its batches.
+        """
         self.restored_offset = 0
-        """The log end offset after a test's `restore`. Producers may have sent more than the batches below it."""
+        """The log end offset right after a test's `restore`.
+
+        A producer whose last batch is below this offset may have sent later batches that the restore has deleted.
+        """
         self.map_end_offset = 0
         """The next offset after the last batch in this state."""
         self._ongoing: dict[int, int] = {}  # first offset -> producer id, oldest first
@@ -114,7 +122,7 @@ class ProducerState:
         """Whether a transaction needs a `Verification` before its first batch, as on a broker."""
         self.verifications: dict[int, Verification] = {}
         self.high_watermark = 0
-        """Records below this offset cannot be truncated, so their undo steps are dropped."""
+        """The log's high watermark. Records below it cannot be truncated, so their undo steps are dropped."""
         self._steps: deque[_Step] = deque()
         self._prune_at = _STEPS_LOOKED_AT
         self._known_from = 0  # the lowest offset that the undo steps can rewind to
@@ -242,8 +250,9 @@ class ProducerState:
     ) -> None:
         """Validate a coordinator's end-of-transaction marker. Raises KafkaError.
 
-        Since transaction version 2, every marker bumps the producer epoch. A marker with the open transaction's own
-        epoch is therefore a late retry of the previous marker, unless the epoch is already at its maximum.
+        Since transaction version 2, every marker bumps the producer epoch. So if a marker has the same epoch as the
+        open transaction, it is a late retry of the previous transaction's marker. The exception is an epoch that is
+        already at its maximum.
         """
         entry = self.producers.get(producer_id)
         if entry is not None:
@@ -311,7 +320,10 @@ class ProducerState:
         timestamp: int,
         is_abort: bool,
     ) -> CompletedTxn | None:
-        """Apply a marker; returns the transaction that it ended, or None if that has no records in this log."""
+        """Apply a transaction marker.
+
+        Return the transaction that it ends, or None if that transaction has no records in this log.
+        """
         known = self.producers.get(producer_id)
         self._steps.append((offset, producer_id, known))
         if len(self._steps) >= self._prune_at:
@@ -360,7 +372,10 @@ class ProducerState:
         return high_watermark
 
     def last_stable_offset_after(self, completed: CompletedTxn) -> int:
-        """Return the last stable offset once this transaction's marker is replicated, for the transaction index."""
+        """Return what the last stable offset will be once the marker of `completed` is replicated.
+
+        The transaction index stores this value.
+        """
         others = [first for first in self._ongoing if first != completed.first_offset]
         return min(others, default=completed.last_offset + 1)
 
@@ -406,9 +421,9 @@ class ProducerState:
         self._prune_at = max(_STEPS_LOOKED_AT, min(2 * len(steps), STEPS_KEPT + _STEPS_LOOKED_AT))
 
     def go_back(self, offset: int, forget_before_ms: int) -> bool:
-        """Rewind the state to the log end `offset`, without expired producers.
+        """Rewind the state to what it was when the log ended at `offset`, and drop expired producers.
 
-        Return False if too few steps are kept.
+        Return False if the undo steps do not reach back that far.
         """
         if offset < self._known_from:
             return False

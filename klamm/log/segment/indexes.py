@@ -89,9 +89,9 @@ class IndexEntries:
         self._dirty_from = 0
 
     def unwritten(self) -> tuple[int, bytes] | None:
-        """Return the (position, bytes) that the file lacks, or None, and mark them as written.
+        """Return (file position, bytes) of the entries that are not in the file yet, and mark them as written.
 
-        The file must end after these bytes.
+        Return None if the file is up to date. The caller must truncate the file after these bytes.
         """
         start = self._dirty_from
         if start is None:
@@ -109,10 +109,10 @@ def _used(data: bytes, size: int) -> int:
 
 
 class OffsetIndex(IndexEntries):
-    """The file `.index`: where the search for an offset starts.
+    """A segment's `.index` file, which gives the position at which the search for an offset starts.
 
-    An entry has the offset relative to the segment's base offset, and the byte position, both int32. As in Kafka it has
-    the *last* offset of the batch at the position, so that a lookup of that offset finds its batch.
+    An entry is an offset relative to the segment's base offset, and a byte position, both int32. As in Kafka, the
+    offset is the *last* offset of the batch at that position, so that a lookup of that offset finds its batch.
     """
 
     __slots__ = ()

@@ -15,7 +15,7 @@ from klamm.system.calls import SYSTEM
 
 class OpenSegment(Protocol):
     def release_files(self) -> None:
-        """Unmap the file, and close it unless it still grows."""
+        """Unmap the file. Close it too, unless the segment is still being written."""
         ...
 
 
@@ -23,10 +23,10 @@ class OpenSegments:
     """The segments that are open for reads, in the order of opening. They are held by weak references."""
 
     def __init__(self, limit: int = 0) -> None:
-        """Create an empty set. A `limit` of 0 is derived from the file descriptor limit when the first segment is
-        opened.
+        """Create an empty set that holds at most `limit` segments.
 
-        Until then the process can still raise its descriptor limit.
+        If `limit` is 0, it is derived from the process's file descriptor limit. That happens only when the first
+        segment is opened, so that the process can still raise its descriptor limit before then.
         """
         self.limit = limit
         self.may_map = True
@@ -39,7 +39,11 @@ class OpenSegments:
 
     @property
     def _held(self) -> dict[int, weakref.ref[OpenSegment]]:
-        """The segments opened by this thread. Other event loops or recovery threads may be reading their own."""
+        """The segments that the current thread has opened.
+
+        Each thread has its own table, because other event loops or recovery threads may still be reading the segments
+        that they opened.
+        """
         held: dict[int, weakref.ref[OpenSegment]] | None = getattr(self._of_thread, "held", None)
         if held is None:
             held = self._of_thread.held = {}

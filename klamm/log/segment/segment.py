@@ -31,7 +31,7 @@ class ValidPart(NamedTuple):
 
     size: int
     next_offset: int
-    """The next offset after its last batch; the base offset if there is none."""
+    """The offset after the last batch of the prefix, or the segment's base offset if the prefix is empty."""
     offset_index: OffsetIndex
     time_index: TimeIndex
     bytes_since_index_entry: int
@@ -78,11 +78,14 @@ class LogSegment(SegmentFile):
         self.index_bytes_max = 10_485_760
         self.bytes_since_index_entry = 0
         self.rolling_timestamp: int | None = None
-        """The first batch's max timestamp, from which `segment.ms` counts; None if it was not read yet."""
+        """The max timestamp of the first batch, from which `segment.ms` is measured.
+
+        None until that batch has been read.
+        """
         self.max_timestamp_offset = base_offset
         self._max_timestamp: int | None = None
         self._end: tuple[int, int, int] | None = None
-        """The cached result of `end`, preceded by the segment size for which it is valid."""
+        """A cache for `end`: (the segment size for which it is valid, next offset, end position)."""
         self._offset_index: OffsetIndex | None = None
         self._time_index: TimeIndex | None = None
         self.txn_index = TxnIndex(disk, self.path_of(TXN_INDEX_SUFFIX))
@@ -106,7 +109,11 @@ class LogSegment(SegmentFile):
     # -- appending --
 
     def append(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Add a batch of `size` bytes at position `self.size` to the size and the indexes. The caller writes it."""
+        """Account for a batch of `size` bytes that is appended at the segment's end, by updating the size and the
+        indexes.
+
+        The caller writes the bytes.
+        """
         position = self.size
         if position == 0:
             self.rolling_timestamp = max_timestamp
@@ -138,7 +145,11 @@ class LogSegment(SegmentFile):
         self.index_bytes_max = config.segment_index_bytes
 
     def is_due(self, max_timestamp: int, now_ms: int, config: LogConfig) -> bool:
-        """Return whether `segment.ms` minus jitter has passed, by record time, or by the clock without timestamps."""
+        """Return whether the segment is old enough to roll, which is after `segment.ms` minus the jitter.
+
+        The age is the distance from the first batch's timestamp to `max_timestamp`. If the first batch has no
+        timestamp, the age is the time since the segment was created.
+        """
         first = self.rolling_timestamp if self.rolling_timestamp is not None else self.first_timestamp
         waited_ms = max_timestamp - first if first >= 0 else now_ms - self.created_ms
         return waited_ms > config.max_segment_ms - self.roll_jitter_ms
@@ -193,10 +204,10 @@ class LogSegment(SegmentFile):
             self.rebuild_indexes()
 
     def _check_end(self, time_index: TimeIndex) -> None:
-        """Raise CorruptIndex if the last time entry does not match the last batches.
+        """Raise CorruptIndex if the last entry of the time index does not match the segment's last batches.
 
-        Retention depends on that entry. The batches after the last offset entry are read once, for this check and for
-        `end`.
+        Retention depends on that entry. The check reads the batches after the last offset index entry, and caches the
+        result for `end`, so that they are read only once.
         """
         if not self.size:
             if len(time_index):
@@ -309,9 +320,10 @@ class LogSegment(SegmentFile):
 
     @property
     def largest_timestamp(self) -> int:
-        """The time from which `retention.ms` counts: the max timestamp, or else the modification time, as in Kafka.
+        """The time from which `retention.ms` is measured. Raises OSError.
 
-        Raises OSError.
+        As in Kafka, this is the segment's max timestamp, or the file's modification time if the records have no
+        timestamps.
         """
         if self.max_timestamp >= 0:
             return self.max_timestamp
@@ -381,7 +393,10 @@ class LogSegment(SegmentFile):
     # -- files --
 
     def forget(self, offset: int, position: int) -> None:
-        """Drop the batches from `position` on, which start at `offset`, from the in-memory state. No file changes."""
+        """Remove the batches from the byte `position` on from the in-memory state. No file is changed.
+
+        `offset` is the offset of the first batch to remove.
+        """
         self.size = position
         self.written_size = min(self.written_size, position)
         self.offset_index.truncate_to(offset)

@@ -34,10 +34,15 @@ SUFFIXES: Final = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX
 _INT64: Final = struct.Struct(">q")
 _INT32: Final = struct.Struct(">i")
 SPAN: Final = struct.Struct(">qi4xb6xi")
-"""base offset, batch length, magic, last offset delta: the fields for finding a batch."""
+"""The layout of the header fields that are needed to find a batch: base offset, batch length, magic and last offset
+delta.
+"""
 _WINDOW_BYTES: Final = 8192
 _MAP_FROM_BYTES: Final = 65536
-"""Reads of this size or more map the file, which is faster than copying into fresh memory."""
+"""The minimum size of a read that maps the file.
+
+From this size on, mapping is faster than copying into fresh memory.
+"""
 MESSAGE_SIZE_MIN: Final = 26
 """The smallest batch: a message of version 0 without key and value."""
 
@@ -75,11 +80,13 @@ class SegmentFile:
         self.is_preallocated = False
         self._file: File | None = None
         self._view: memoryview | None = None
-        """The mapped file, with its size at that time."""
+        """A view of the mapped file. It covers the size that the file had when it was mapped."""
         self._lent_end = 0
-        """The highest end position that reads have been given from `_view`."""
+        """The highest end position of any slice of `_view` that a read has returned."""
         self._lent_views: list[tuple[weakref.ref[object], int]] = []
-        """Earlier mappings that reads may still use, each with the end of the part that was lent."""
+        """Earlier mappings of the file that may still be in use, each with the highest end position that a read has
+        returned from it.
+        """
 
     @property
     def path(self) -> str:
@@ -150,9 +157,9 @@ class SegmentFile:
         return any(mapping() is not None and end > position for mapping, end in self._lent_views)
 
     def headers(self, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
-        """Yield (position, header) for the batches from the boundary `position` to `end`.
+        """Yield (position, header) for each batch between the byte positions `position` and `end`.
 
-        Stops at an incomplete one.
+        A batch must start at `position`. The iteration stops at the first incomplete batch.
         """
         window, start = b"", position
         unpack = HEADER.unpack_from
@@ -187,10 +194,10 @@ class SegmentFile:
         return int(_INT64.unpack_from(self.peek(position, 8))[0])
 
     def find_from(self, position: int, offset: int, end: int, is_read: bool) -> tuple[int, int, int] | None:
-        """Scan from the batch boundary `position` to `end` for the first batch that ends at or after `offset`.
+        """Find the first batch that ends at or after `offset`, by scanning the bytes from `position` to `end`.
 
-        Return its (position, size, base offset), or None. With `is_read`, an invalid batch raises KafkaError
-        (CORRUPT_MESSAGE), so that a consumer does not silently skip it.
+        A batch must start at `position`. Return the found batch's (position, size, base offset), or None. If `is_read`
+        is true, an invalid batch raises KafkaError (CORRUPT_MESSAGE), so that a consumer does not silently skip it.
         """
         unpack = SPAN.unpack_from
         while position < end:
@@ -216,7 +223,10 @@ class SegmentFile:
         return None
 
     def boundary_from(self, position: int, limit: int) -> int:
-        """Scan from the batch boundary `position`, and return the last boundary at or before `limit`."""
+        """Return the last batch boundary at or before the byte position `limit`.
+
+        The scan begins at `position`, where a batch must start.
+        """
         unpack = SPAN.unpack_from
         while True:
             window = self.peek(position, _WINDOW_BYTES)
@@ -254,7 +264,7 @@ class SegmentFile:
         self.close()
 
     def release_files(self) -> None:
-        """Unmap the file, and close it unless it still grows."""
+        """Unmap the file. Close it too, unless the segment is still being written."""
         self._drop_view()
         if self.is_sealed and self.written_size == self.size:
             self.close()

@@ -93,7 +93,11 @@ class TxnIndex:
         return map(entries.__getitem__, range(start, len(entries)))
 
     def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
-        """Return the aborted transactions that overlap [fetch_offset, upper_bound), and whether the search can stop."""
+        """Return the aborted transactions that overlap the offsets [fetch_offset, upper_bound), and whether that list
+        is complete.
+
+        If it is not complete, the caller must also search the next segment.
+        """
         overlapping: list[AbortedTxn] = []
         if not self.entries:  # as in most segments
             return overlapping, False
@@ -105,7 +109,10 @@ class TxnIndex:
         return overlapping, False
 
     def truncate_to(self, offset: int) -> tuple[str, bytes] | None:
-        """Remove transactions with a marker at `offset` or above. Returns the file's path and content if it changes."""
+        """Drop the transactions whose marker is at or after `offset`.
+
+        Return the file's path and new content, or None if nothing was dropped.
+        """
         keep = [aborted for aborted in self.entries if aborted.last_offset < offset]
         if len(keep) == len(self.entries):
             return None

@@ -21,7 +21,7 @@ from klamm.runtime.steps import Pace, Work
 CLUSTER_TYPE: Final = 4
 CLUSTER_NAME: Final = "kafka-cluster"
 RECORDS_MAX: Final = 10_000
-"""The limit for one request, as in Kafka."""
+"""The maximum number of ACLs that one request may create or delete, as in Kafka."""
 _RULES_PER_STEP: Final = 256
 _TYPE_MAX: Final = 7
 _OPERATION_MAX: Final = 15

@@ -38,8 +38,10 @@ def activate(
     """Abort an unfinished metadata transaction, and bootstrap the log if it is empty.
 
     `bootstrap` has the records of bootstrap.checkpoint. They are written in one transaction, so none of them takes
-    effect if the controller fails between two batches. Eligible leader replicas require a cluster-wide dynamic
-    min.insync.replicas, which is set to the controller's static value.
+    effect if the controller fails between two batches.
+
+    Eligible leader replicas require a cluster-wide dynamic min.insync.replicas. It is set to `min_insync_replicas`, the
+    controller's static value.
     """
     records: list[Message] = []
     is_empty = not image.features
@@ -65,7 +67,10 @@ class ControllerRegistrations:
         self._state, self._node_id = state, node_id
 
     def register(self, registration: ControllerRegistration) -> Decision[None, Message]:
-        """Write a registration unconditionally, because a controller that is already registered sends no request."""
+        """Write a controller's registration.
+
+        There is no check for duplicates, because a controller that is already registered sends no request.
+        """
         return Decision(None, [registration.to_record()])
 
     def register_own(self, registration: ControllerRegistration) -> Decision[None, Message]:

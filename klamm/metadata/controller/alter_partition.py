@@ -26,7 +26,10 @@ Member = RequestedPartition.BrokerState
 AlteredTopic = AlterPartitionResponse.TopicData
 AlteredPartition = AlteredTopic.PartitionData
 UNKNOWN_EPOCH = -1
-"""The broker epoch of an ISR member if the leader does not know it or uses version 2. It is not checked."""
+"""The value that stands for an unknown broker epoch of an ISR member. Such an epoch is not checked.
+
+It is used if the leader does not know the epoch, or sends AlterPartition version 2.
+"""
 
 
 class IsrControl:

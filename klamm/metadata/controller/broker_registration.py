@@ -17,7 +17,10 @@ _logger = logging.getLogger(__name__)
 
 _COUNT_MAX = 1000
 _RESERVED_DIRS = 100
-"""The first 100 ids are reserved: they are states of a replica, not directories (KIP-858)."""
+"""The number of reserved directory ids.
+
+These lowest ids stand for states of a replica, not for directories (KIP-858).
+"""
 
 
 def check_registration(request: BrokerRegistrationRequest, image: MetadataImage) -> None:

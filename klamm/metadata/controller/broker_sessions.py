@@ -1,8 +1,10 @@
 """The active controller's soft state about brokers, like Kafka's BrokerHeartbeatManager.
 
-This state is not in the log, and is lost when the leadership ends. It has each broker's session and metadata offset. A
-session is a driver timer that every heartbeat restarts. For a broker in controlled shutdown, it also has the offset
-that the other brokers must reach before that broker may stop.
+This state is not in the log, and is lost when the leadership ends. It consists of:
+
+- each broker's session, a driver timer that every heartbeat restarts
+- the metadata offset that each broker has read
+- for a broker in controlled shutdown, the offset that the other brokers must reach before it may stop
 """
 
 from __future__ import annotations
@@ -48,7 +50,8 @@ class BrokerSessions:
     def needs_session(self, broker_id: int) -> bool:
         """Return whether a broker needs a session.
 
-        A sole broker in this process does not: it cannot fail on its own.
+        The only exception is a broker that runs in this process and is the cluster's only broker. It cannot fail
+        without the controller failing too.
         """
         others = (other for other in self._state().cluster.brokers if other != broker_id)
         return broker_id != self._local_broker_id or next(others, None) is not None
@@ -105,8 +108,9 @@ class BrokerSessions:
         self._shutdown_offsets.setdefault(broker_id, offset)
 
     def others_have_read(self, broker_id: int) -> bool:
-        """Return whether every active broker has read that this one leads nothing (Kafka's
-        controlledShutdownOffset).
+        """Return whether all active brokers have read the records that moved the leaderships away from `broker_id`.
+
+        Kafka calls the offset of these records the controlledShutdownOffset.
         """
         offset = self._shutdown_offsets[broker_id]
         return all(

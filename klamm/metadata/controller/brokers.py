@@ -45,10 +45,11 @@ class _State(Enum):
 
 
 class BrokerControl:
-    """Handles the requests from and about brokers.
+    """Handles broker registrations, heartbeats and unregistrations.
 
-    `local_broker_id` is the broker that shares a process with the quorum's only voter, or None. That broker has no
-    session while it is the only broker. If the log still shows it as unfenced at startup, its process was killed.
+    `local_broker_id` is the id of the broker that shares a process with the quorum's only voter, or None. That broker
+    has no session while it is the only broker. If the log still shows it as unfenced at startup, its previous process
+    was killed.
     """
 
     def __init__(
@@ -166,7 +167,9 @@ class BrokerControl:
         return self._sessions.start_all()
 
     def fence_dead_local(self) -> Decision[None, Message]:
-        """Fence the previous incarnation of the broker in this process if it was killed and is still unfenced."""
+        """Fence the broker in this process if the log still shows it as unfenced at startup, which means that its
+        previous incarnation was killed.
+        """
         local = self._state().cluster.brokers.get(self._local_broker_id) if self._local_broker_id is not None else None
         if local is None or local.fenced:
             return Decision(None)

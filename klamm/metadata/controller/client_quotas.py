@@ -33,7 +33,10 @@ _CLIENT_QUOTAS: Final[Mapping[str, float | None]] = {
     "controller_mutation_rate": None,
 }
 _ADDRESS_QUOTAS: Final[Mapping[str, float | None]] = {"connection_creation_rate": _INT_MAX}
-"""Key -> the maximum of an integer quota; None: any positive number."""
+"""The quota keys that are valid for IP addresses.
+
+Each key maps to its maximum if the quota is an integer, or to None if any positive number is allowed.
+"""
 _FRACTION_MAX: Final = 1e-6
 _TYPES_EXPECTED: Final = 3
 _ENTITIES_PER_STEP: Final = 16
@@ -48,10 +51,11 @@ class ClientQuotaControl:
         self._state = state
 
     def alter(self, request: AlterClientQuotasRequest) -> Work[Decision[AlterClientQuotasResponse, Message]]:
-        """Set and remove quotas, or only validate them (`validate_only`). Each entity has its own error.
+        """Set and remove quotas, or only validate them (`validate_only`). Each entity has its own error code in the
+        response.
 
-        For a duplicate entity, the first change is made and the response has the error, as in Kafka. Raises KafkaError
-        for an entity with many more parts or quotas than exist.
+        If an entity appears twice, its first change is applied, but the response reports an error for it, as in Kafka.
+        Raises KafkaError if an entity has far more components or quotas than a valid request could have.
         """
         records: list[Message] = []
         rows_by_entity: dict[tuple[tuple[str, str | None], ...], AlterClientQuotasResponse.EntryData] = {}
@@ -122,7 +126,10 @@ def _limits(entity: Entity) -> Mapping[str, float | None]:
 
 
 def _is_address(text: str) -> bool:
-    """Return whether `text` is an IP address or a plausible host name. Kafka resolves it, but commands do no I/O."""
+    """Return whether `text` is an IP address or a plausible host name.
+
+    Kafka resolves the host name. klamm cannot, because controller commands do no I/O.
+    """
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             socket.inet_pton(family, text)

@@ -88,7 +88,10 @@ class CommandQueue:
             self._drain()
 
     def _drain(self) -> None:
-        """Run the waiting commands, one per step. Stops at a long command, whose end calls this again."""
+        """Run the waiting commands, one per step.
+
+        This stops when a long command starts, and is called again when that command ends.
+        """
         if not self._is_draining:
             self._is_draining = True
             self._steps.begin(self._run_waiting())
@@ -136,7 +139,7 @@ class CommandQueue:
 
 
 def _follow(reply: Reply[Any], result: Any) -> None:
-    """Resolve `reply` with `result`; if that is a Reply, when it is resolved."""
+    """Resolve `reply` with `result`. If `result` is itself a Reply, wait for its result first."""
     if isinstance(result, Reply):
         result.then(reply.resolve)
     else:

@@ -16,14 +16,20 @@ from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
 CHANGES_MAX = 1024
-"""The most changes allowed for one resource, which is many times the number of existing keys."""
+"""The maximum number of config changes for one resource in a request.
+
+It is many times the number of existing config keys.
+"""
 SET, DELETE, APPEND, SUBTRACT = range(4)
 """Operations of IncrementalAlterConfigs (`config_operation`)."""
 OPERATION_NAMES = {APPEND: "APPEND", SUBTRACT: "SUBTRACT"}
 
 
 class EffectiveConfig(NamedTuple):
-    """A topic config in the response to CreateTopics. `source` as in DescribeConfigs (1 topic ... 5 default)."""
+    """A topic config in a CreateTopics response.
+
+    `source` is the config source code of DescribeConfigs, for example 1 for a topic override or 5 for the default.
+    """
 
     name: str
     value: str | None

@@ -96,7 +96,10 @@ class ConfigControl:
     def _alter_resources(
         self, resources: Sequence[Any], response_row: Any, is_replacement: bool, is_direct: bool
     ) -> Work[tuple[list[Any], list[Message]]]:
-        """Apply the changes to each resource, and return (response rows, records)."""
+        """Apply the changes to each resource.
+
+        Return the response's entries, one per resource, and the records to write.
+        """
         rows: list[Any] = []
         records: list[Message] = []
         duplicates = yield from _duplicates((r.resource_type, r.resource_name) for r in resources)
@@ -128,7 +131,10 @@ class ConfigControl:
         return rows, records
 
     def _check_cordoned_dirs(self, resource: ConfigResource, changes: Sequence[Alteration]) -> ApiError | None:
-        """Refuse additions to `cordoned.log.dirs` that no broker has validated, as only it knows its directories."""
+        """Refuse a change that adds a directory to `cordoned.log.dirs`, for a request that no broker has validated.
+
+        Only the broker itself knows which directories it has.
+        """
         current = self._state().config(*resource)
         for change in changes:
             if change.key == CORDONED_LOG_DIRS and is_cordoned_log_dirs_supported(self._state().metadata_version):
@@ -218,7 +224,9 @@ class ConfigControl:
         return None
 
     def _clear_elr(self, resource: ConfigResource, altered: Sequence[ConfigRecord]) -> list[Message]:
-        """Return the records that clear the ELR, which a new min.insync.replicas invalidates."""
+        """Return the records that clear the eligible leader replicas (ELR) if min.insync.replicas has changed, which
+        invalidates them.
+        """
         if not self._state().is_elr_enabled:
             return []
         topic = resource[1] if resource[0] == TOPIC_RESOURCE else ""

@@ -1,4 +1,4 @@
-"""The active controller's state machine: its parts (`topics`, `brokers`, ...) read the state and return records.
+"""The active controller's state machine. Its components (`topics`, `brokers`, ...) read the state and return records.
 
 The state is a metadata image that includes appended batches before they are committed. Images are immutable, so
 dropping the image undoes uncommitted changes. `seal` returns the image after each batch, to be published after the

@@ -22,7 +22,11 @@ Result = DeleteTopicsResponse.DeletableTopicResult
 def decide(
     request: DeleteTopicsRequest, topics: TopicsImage, control: TopicControl
 ) -> Work[Decision[DeleteTopicsResponse, Message]]:
-    """Delete the valid topics. Every name and id has one result. The result of a failed id has no name."""
+    """Delete the requested topics that are valid.
+
+    The response has one result for each requested name or id. If a topic was requested by id and fails, its result has
+    no name.
+    """
     results: list[Result] = []
 
     def add_result(name: str | None, topic_id: bytes, code: int, message: str | None = None) -> None:

@@ -99,7 +99,10 @@ class ElectionControl:
         return _periodic(records, SetTimer(_PREFERRED_TIMER, interval_ms, self.balance))
 
     def elect_unclean(self) -> Decision[int, Message]:
-        """Elect unclean leaders for partitions without one, where a topic allows it. The response is their number."""
+        """Elect unclean leaders for the leaderless partitions of topics that allow it.
+
+        The response is the number of changed partitions.
+        """
         records: list[Message] = []
         for topic, partitions in select(self._state(), lambda partition: not partition.has_leader):
             if self._leadership.is_unclean_allowed(topic.name):

@@ -47,8 +47,10 @@ class _Update(NamedTuple):
 
 
 class FeatureControl:
-    """Handles UpdateFeatures. `static_voters` are the ids in `controller.quorum.voters`, which must all be
-    registered.
+    """Handles UpdateFeatures.
+
+    `static_voters` are the node ids in `controller.quorum.voters`. All of these nodes must be registered before a level
+    can change.
     """
 
     def __init__(
@@ -66,9 +68,10 @@ class FeatureControl:
         self._static_voters = static_voters
 
     def update(self, request: UpdateFeaturesRequest) -> Work[Decision[UpdateFeaturesResponse, Message]]:
-        """Change levels, or only validate the request (`validate_only`). The first invalid update fails the request.
+        """Change feature levels, or only validate the request (`validate_only`). The first invalid update fails the
+        whole request.
 
-        A successful response has a result for each feature. Versions from 2 on omit them.
+        A successful response has a result for each feature. These results are not sent in version 2 and later.
         """
         rows = request.feature_updates
         requested: dict[str, _Update] = {}

@@ -24,7 +24,11 @@ Selection = Callable[[PartitionRegistration], bool]
 def effective_topic_config(
     image: MetadataImage, topic: str, key: str, node_id: int, static_configs: Mapping[str, str]
 ) -> str | None:
-    """Look up a config: the topic's value, else this node's dynamic value, the cluster default, or the static value."""
+    """Return a topic's effective value for a config key.
+
+    The first value that is set wins: the topic's own, this node's dynamic broker config, the cluster-wide default, the
+    static config.
+    """
     for configs in (
         image.config(TOPIC_RESOURCE, topic),
         image.config(BROKER_RESOURCE, str(node_id)),
@@ -53,7 +57,10 @@ class Leadership:
         return self._update(lambda partition: not partition.has_leader, add=broker_id)
 
     def after_unregistering(self, broker_id: int) -> list[PartitionChangeRecord]:
-        """Remove the broker from every ISR. It stays in ELRs, and those partitions only get a new election."""
+        """Remove the broker from every ISR.
+
+        The broker is not removed from any ELR. Partitions that have it in their ELR only get a new election.
+        """
         return [
             *self.after_fencing(broker_id),
             *self._update(lambda partition: broker_id in partition.elr, remove=broker_id),
@@ -80,10 +87,11 @@ class Leadership:
     def after_assignment(
         self, topic_id: bytes, partition_id: int, broker_id: int, directory: bytes
     ) -> PartitionChangeRecord | None:
-        """Return the record that puts the broker's replica in `directory`, or None if nothing changes.
+        """Return the record that assigns the broker's replica to `directory`, or None if nothing changes.
 
-        With LOST_DIR the replica has no records, so it leaves the ELR. Kafka keeps it there, where it can later lead
-        with an empty log and make the other replicas truncate theirs.
+        If `directory` is LOST_DIR, the replica has lost its records, so it is removed from the ELR. Kafka keeps such a
+        replica in the ELR, so it can later become leader with an empty log, and make the other replicas truncate their
+        logs.
         """
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
@@ -104,8 +112,9 @@ class Leadership:
     def _next_last_known_leader(
         self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
     ) -> int | None:
-        """Choose the replica that a leaderless partition should wait for if its last leader has lost its
-        log, or None.
+        """Choose a new last known leader for a leaderless partition whose last leader has lost its log.
+
+        The partition then waits for the returned replica instead. Return None to leave the last known leader unchanged.
         """
         last = partition.last_known_elr if rules.elr_enabled else partition.isr
         if partition.has_leader or len(last) != 1 or last[0] not in partition.replicas:

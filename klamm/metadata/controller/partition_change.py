@@ -21,11 +21,14 @@ class Election(Enum):
     """The replicas that an election may choose."""
 
     ONLINE = 1
-    """The current leader if it is alive, else the first live replica of the ISR (of the ELR if the ISR is empty)."""
+    """Keep the current leader if it is alive.
+
+    Otherwise elect the first live replica in the ISR, or in the ELR if the ISR is empty.
+    """
     PREFERRED = 2
-    """Like ONLINE, but the first replica has priority over the current leader."""
+    """Like ONLINE, but the preferred replica (the first one) has priority over the current leader."""
     UNCLEAN = 3
-    """Like ONLINE, else any live replica, even if it may lack records."""
+    """Like ONLINE, but if that finds no leader, elect any live replica, even one that may lack records."""
 
 
 def _unassigned(broker_id: int) -> bytes:
@@ -150,7 +153,10 @@ def _elect(
 
 
 def _keep_last_known_leader(partition: PartitionRegistration, record: PartitionChangeRecord) -> None:
-    """Store the last leader when the partition loses it: that replica may lead again even if the ELR is empty."""
+    """Store the last known leader when the partition becomes leaderless, and clear it when a leader is elected.
+
+    The last known leader may be elected again even if the ELR is empty.
+    """
     if record.leader == NO_LEADER and not partition.last_known_elr:
         record.last_known_elr = [partition.leader]
     elif record.leader >= 0 and partition.last_known_elr:

@@ -1,7 +1,7 @@
 """AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
 
-A reassignment starts by adding the new replicas. It completes with whichever ISR change brings the last of them in
-sync, or immediately if no replica has to catch up.
+A reassignment starts by adding the new replicas. It completes with the ISR change that adds the last new replica to the
+ISR, or immediately if no replica has to catch up.
 """
 
 from __future__ import annotations

@@ -20,7 +20,10 @@ _REPLICAS_MAX = 10_000
 
 
 class UsableBroker(NamedTuple):
-    """A broker for new replicas. A fenced one is used only if no other is left, and never for the first replica."""
+    """A broker that can take new replicas.
+
+    A fenced broker is used only if no unfenced one is left, and never for a partition's first replica.
+    """
 
     broker_id: int
     rack: str | None

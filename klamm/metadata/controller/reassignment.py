@@ -14,7 +14,11 @@ from klamm.tuples import NamedTuple
 
 
 class Reassignment(NamedTuple):
-    """The replicas during the reassignment, in the requested order, and those that are removed and added."""
+    """A reassignment in progress: the partition's replicas during the reassignment, the replicas being removed, and
+    those being added.
+
+    The replica list has the target replicas in the requested order, followed by the ones being removed.
+    """
 
     replicas: tuple[int, ...]
     removing: tuple[int, ...]
@@ -22,7 +26,10 @@ class Reassignment(NamedTuple):
 
 
 class Reverted(NamedTuple):
-    """A partition after its reassignment is cancelled. If `is_unclean`, the ISR was empty and got the first replica."""
+    """A partition's replicas and ISR after its reassignment is cancelled.
+
+    `is_unclean` means that no original replica was left in the ISR, so the first replica was put into it.
+    """
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 NAME_LENGTH_MAX = 249
 CLUSTER_METADATA = "__cluster_metadata"
 IGNORES_CASE = "klamm.ignores.case"
-"""A broker registers this among its features if one of its log directories ignores case. It always has level 0."""
+"""The name of a pseudo-feature that a broker lists in its registration if one of its log directories is
+case-insensitive. Its level is always 0.
+"""
 _RESERVED = (CLUSTER_METADATA, "__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")
 

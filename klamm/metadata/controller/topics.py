@@ -44,7 +44,7 @@ Result = CreateTopicsResponse.CreatableTopicResult
 
 
 class TopicDefaults(NamedTuple):
-    """`num.partitions` and `default.replication.factor`, for requests with -1."""
+    """The defaults `num.partitions` and `default.replication.factor`, which apply if a request passes -1."""
 
     num_partitions: int = 1
     replication_factor: int = 1
@@ -314,7 +314,10 @@ class TopicControl:
 
 
 class _ConfigDescriptions:
-    """The configs of new topics in one response (KIP-525). They are cached, as most topics have the same ones."""
+    """Builds the config lists of the new topics in one CreateTopics response (KIP-525).
+
+    The lists are cached, because most topics have the same configs.
+    """
 
     def __init__(self, image: MetadataImage, rules: ConfigRules, node_id: int) -> None:
         self._rules = rules
@@ -323,7 +326,7 @@ class _ConfigDescriptions:
         self._known: dict[tuple[tuple[str, str], ...], list[Result.CreatableTopicConfigs]] = {}
 
     def configs(self, topic: CreatableTopic) -> list[Result.CreatableTopicConfigs]:
-        """Return a topic's config rows for the response. The list is shared, and must not be modified."""
+        """Return a topic's config entries for the response. The list is shared, and must not be modified."""
         own = {config.name: config.value or "" for config in topic.configs}
         key = tuple(sorted(own.items()))
         if key not in self._known:

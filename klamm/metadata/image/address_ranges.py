@@ -12,7 +12,7 @@ _IPV4: Final = re.compile(r"(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})/(\d{1,2})
 
 
 def parse_range(text: str) -> AddressRange:
-    """Parse a CIDR range as Kafka does, which allows set host bits. Raises ValueError with Kafka's message."""
+    """Parse a CIDR range. As in Kafka, the host bits need not be zero. Raises ValueError with Kafka's message."""
     if ":" in text:
         return _ipv6(text)
     match = _IPV4.fullmatch(text)

@@ -37,7 +37,7 @@ class BrokerRegistration(NamedTuple):
     in_controlled_shutdown: bool
     log_dirs: tuple[bytes, ...]
     cordoned_log_dirs: tuple[bytes, ...] | None = None
-    """Directories for which no new replicas are created (KIP-1066); None until the broker reports them."""
+    """The directories that get no new replicas (KIP-1066). None until the broker has reported them."""
 
     @property
     def is_active(self) -> bool:
@@ -57,7 +57,11 @@ class BrokerRegistration(NamedTuple):
 
     @property
     def takes_replicas(self) -> bool:
-        """Whether the broker can get new replicas. It can while it is fenced, even after a controlled shutdown."""
+        """Whether new replicas can be placed on the broker.
+
+        That is not allowed during a controlled shutdown, or if all its directories are cordoned. Being fenced does not
+        prevent it, even after a controlled shutdown.
+        """
         is_stopping = self.in_controlled_shutdown and not self.fenced
         return not is_stopping and not self.is_cordoned
 

@@ -36,7 +36,10 @@ QuotaEntity = tuple[tuple[str, str | None], ...]
 
 
 class MetadataImage(NamedTuple):
-    """The cluster metadata up to the record at `offset` and `epoch`, both -1 if empty. Do not modify the mappings."""
+    """The cluster metadata up to and including the record at `offset`, whose leader epoch is `epoch`.
+
+    Both are -1 in an empty image. The mappings must not be modified.
+    """
 
     offset: int
     epoch: int
@@ -276,7 +279,7 @@ class MetadataDelta:
 
 
 def _merged(before: Mapping[Any, Any], changed: Mapping[Any, Any]) -> dict[Any, Any]:
-    """Return `before` updated with `changed`, without the keys whose new table is empty."""
+    """Return `before` updated with `changed`. A key whose value in `changed` is an empty dict is removed."""
     after = {**before, **changed}
     for key, table in changed.items():
         if not table:

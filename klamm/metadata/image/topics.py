@@ -93,7 +93,11 @@ class TopicDelta:
 
 
 class TopicsDelta:
-    """The changes to all topics. `changed_topics` has the new and changed ones, `deleted_topics` the last images."""
+    """The changes to all topics.
+
+    `changed_topics` has the deltas of new and changed topics. `deleted_topics` has the last state of each deleted
+    topic.
+    """
 
     def __init__(self, image: TopicsImage) -> None:
         self.image = image
@@ -120,7 +124,10 @@ class TopicsDelta:
         return name
 
     def clear_elr(self, record: ClearElrRecord) -> None:
-        """Clear the eligible leader replicas of one topic, or of all topics (empty name), after a new minimum ISR."""
+        """Clear the eligible leader replicas after min.insync.replicas has changed.
+
+        An empty topic name in the record means all topics.
+        """
         for topic_id in list(self._named(record.topic_name)):
             topic = self._topic(topic_id)
             for partition_id in {**topic.image.partitions, **topic.partition_changes}:

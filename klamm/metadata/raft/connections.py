@@ -113,9 +113,11 @@ class RequestManager:
         return None
 
     def ready_bootstrap(self, now_ms: float, entropy: Entropy, voters: Sequence[RaftNode]) -> RaftNode | None:
-        """Pick a ready bootstrap server, or else one of `voters`. Return None while a request is pending.
+        """Pick a bootstrap server that is ready for a request, or else one of `voters`. Return None while a request is
+        pending.
 
-        Kafka uses only the bootstrap servers, but then a removed voter that lists only itself never finds the quorum.
+        Kafka tries only the bootstrap servers. With that rule, a removed voter whose only bootstrap server is itself
+        would never find the quorum.
         """
         if self.in_flight_until_ms(now_ms) is not None:
             return None

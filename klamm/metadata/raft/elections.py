@@ -81,7 +81,11 @@ def handle_vote(raft: RaftReplica, request: VoteRequest, listener_name: str, now
 
 
 def add_vote(raft: RaftReplica, candidate: ReplicaKey, now_ms: float) -> None:
-    """Persist the vote and restart the election timer, since the candidate's log is at least as good as this one."""
+    """Grant the vote to `candidate`: persist it, and restart the election timer.
+
+    There is no need for this replica to start its own election soon, because the candidate's log is at least as up to
+    date as its own.
+    """
     state, deadline_ms = raft.state, raft.election_deadline_ms(now_ms)
     if isinstance(state, Unattached):
         transitions.enter(raft, Unattached(state.epoch, state.leader_id, candidate, deadline_ms))
@@ -119,10 +123,12 @@ def handle_vote_response(raft: RaftReplica, source_id: int, response: VoteRespon
 
 
 def request_votes(raft: RaftReplica, state: Prospective | Candidate, now_ms: float) -> float:
-    """Request the missing votes while the election can still be won. Returns the next deadline.
+    """Send Vote requests to the voters that have not responded, while the election can still be won. Return the next
+    deadline.
 
     Votes are requested only once the candidate's log is synced. A vote holds for the whole epoch, even if the candidate
-    restarts, so a candidate that lost unsynced records could otherwise win without having all committed ones.
+    restarts. A candidate that lost unsynced records in a restart could otherwise win without having all committed
+    records.
     """
     deadline_ms = state.election_deadline_ms
     if state.votes.is_rejected or raft.synced_offset < raft.log.end_offset:
@@ -151,7 +157,10 @@ def handle_begin_quorum_epoch(
 def handle_end_quorum_epoch(
     raft: RaftReplica, request: EndQuorumEpochRequest, listener_name: str, now_ms: float
 ) -> EndQuorumEpochResponse:
-    """Handle the leader's resignation. The voter with the longest log runs at once, and the others back off."""
+    """Handle the leader's resignation.
+
+    The voter with the longest log starts an election immediately, and the other voters wait for a backoff.
+    """
     if error_code := _adopt_leader(raft, request, now_ms):
         return EndQuorumEpochResponse(raft.hint(listener_name), error_code)
     state = raft.state
@@ -161,7 +170,10 @@ def handle_end_quorum_epoch(
 
 
 def _adopt_leader(raft: RaftReplica, request: BeginQuorumEpochRequest | EndQuorumEpochRequest, now_ms: float) -> int:
-    """Adopt the epoch and leader of a leader's own request. Returns an error code if the request is invalid."""
+    """Adopt the epoch and leader from a BeginQuorumEpoch or EndQuorumEpoch request.
+
+    Return an error code, which is NONE if the request is valid.
+    """
     if error_code := voter_only_error(raft, request.leader_id, request.epoch):
         return error_code
     endpoints = request.endpoints or raft.voters.endpoints(request.leader_id)

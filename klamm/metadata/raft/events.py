@@ -1,6 +1,6 @@
-"""The settings of Raft, and the inputs and effects that every quorum needs, also one with a single voter.
+"""The Raft settings, and the inputs and effects that every quorum needs, even one with a single voter.
 
-`replica_events.py` has those that only several replicas need.
+The inputs and effects that are only needed with several replicas are in `replica_events.py`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class RaftSettings(NamedTuple):
-    """`controller.quorum.*`, with Kafka's defaults. `can_become_voter`: the node has the controller role."""
+    """The `controller.quorum.*` settings, with Kafka's defaults.
+
+    `can_become_voter` is True if the node has the controller role.
+    """
 
     listener_name: str = "CONTROLLER"
     election_timeout_ms: int = 1000
@@ -36,7 +39,7 @@ DEFAULTS = RaftSettings()
 
 
 class NotLeader(Exception):
-    """The input requires a leader, and this replica is not one."""
+    """Raised for an input that only the leader can handle, if this replica is not the leader."""
 
 
 class RaftError(Exception):
@@ -54,7 +57,7 @@ class Started(NamedTuple):
 
 
 class Tick(NamedTuple):
-    """`deadline_ms` has been reached."""
+    """Input: the core's `deadline_ms` has been reached."""
 
 
 class Synced(NamedTuple):
@@ -82,40 +85,40 @@ class UpdateVoter(NamedTuple):
 
 
 class Resign(NamedTuple):
-    """Stop leading."""
+    """Input: resign as the leader."""
 
 
 # Effects.
 
 
 class Persist(NamedTuple):
-    """Write quorum-state and sync it."""
+    """Effect: write the quorum-state file and sync it."""
 
     state: ElectionState
 
 
 class AppendControl(NamedTuple):
-    """Append control records, (type id, body), as one batch with this leader epoch."""
+    """Effect: append control records, each given as (type id, body), as one batch with this leader epoch."""
 
     epoch: int
     records: tuple[tuple[int, Message], ...]
 
 
 class Append(NamedTuple):
-    """Append a batch of the state machine with this leader epoch."""
+    """Effect: append a batch of the state machine's records with this leader epoch."""
 
     epoch: int
     batch: bytes
 
 
 class Commit(NamedTuple):
-    """The new high watermark: everything below `offset` is committed."""
+    """Effect: the high watermark has advanced, and all records below `offset` are committed."""
 
     offset: int
 
 
 class RoleChanged(NamedTuple):
-    """The role or the leader has changed."""
+    """Effect: this replica's role or the quorum's leader has changed."""
 
     role: Role
     epoch: int

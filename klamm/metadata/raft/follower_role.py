@@ -1,7 +1,8 @@
-"""Followers and observers: find the leader, fetch records and snapshots, and keep their voter entry current.
+"""The follower role, for voters and observers: finds the leader, fetches records and snapshots, and keeps the replica's
+entry in the voter set current.
 
-A voter, or a replica that can become one, syncs its records before the next fetch: for the leader, the fetch offset
-confirms that everything below it is on disk.
+A voter, or a replica that can become one, syncs its records before the next fetch. The leader takes the fetch offset as
+confirmation that all records below it are on disk.
 """
 
 from __future__ import annotations
@@ -80,7 +81,10 @@ def find_leader(raft: RaftReplica, now_ms: float) -> float:
 
 
 def _fetch_from_leader(raft: RaftReplica, state: Follower, now_ms: float) -> float:
-    """Fetch from the leader, or look for another one while it does not respond."""
+    """Send a Fetch to the leader.
+
+    If the last request to the leader has failed or timed out, look for a new leader instead.
+    """
     if state.is_loading or not _may_fetch(raft):
         return math.inf
     connections = raft.connections
@@ -278,7 +282,7 @@ def handle_fetch_snapshot_response(raft: RaftReplica, response: FetchSnapshotRes
 
 
 def snapshot_loaded(raft: RaftReplica, event: SnapshotLoaded, now_ms: float) -> None:
-    """Replace the whole log with a fetched snapshot, unless the log has got further in the meantime."""
+    """Replace the whole log with a fetched snapshot, unless the log has meanwhile reached the end of that snapshot."""
     snapshot_id, log = event.snapshot_id, raft.log
     is_beyond = snapshot_id.order > log.end.order
     log.snapshots[snapshot_id] = event.size_bytes

@@ -19,7 +19,7 @@ T = TypeVar("T")
 Control = tuple[int, int, Message]
 """A control record with voters or kraft.version: offset, type id, body."""
 BOOTSTRAP_OFFSET = -1
-"""The offset of the voters in the 0-0 checkpoint: before the log."""
+"""The offset that stands for the voter set in the bootstrap snapshot, which precedes the log's first record."""
 
 
 class QuorumHistory:
@@ -36,7 +36,7 @@ class QuorumHistory:
 
     @property
     def voters_offset(self) -> int | None:
-        """The offset of the current voters; None for static ones."""
+        """The offset of the record with the current voter set, or None if the voters are static."""
         return self._voters[-1][0] if self._voters else None
 
     @property
@@ -44,7 +44,10 @@ class QuorumHistory:
         return self._versions[-1][1] if self._versions else 0
 
     def was_voter(self, key: ReplicaKey, high_watermark: int) -> bool:
-        """Return whether `key` was a voter before the latest change, if that change is not known to be committed."""
+        """Return whether `key` was a voter before the latest change of the voter set.
+
+        Always False once that change is known to be committed.
+        """
         if len(self._voters) < 2 or self._voters[-1][0] < high_watermark:
             return False
         return self._voters[-2][1].is_voter(key)
@@ -83,7 +86,10 @@ class QuorumHistory:
         self._versions = [(offset, kraft_version)] if kraft_version else []
 
     def forget_before(self, start_offset: int) -> None:
-        """Drop the entries before `start_offset`, except the last one."""
+        """Drop the entries before `start_offset`.
+
+        The newest of them is kept, because it is still in effect at that offset.
+        """
         self._voters = _from(self._voters, start_offset)
         self._versions = _from(self._versions, start_offset)
 

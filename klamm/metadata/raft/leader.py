@@ -18,9 +18,15 @@ if TYPE_CHECKING:
 UNKNOWN = -1
 OBSERVER_SESSION_TIMEOUT_MS = 300_000
 CHECK_QUORUM_FACTOR = 1.5
-"""A leader resigns if it had no fetches from a majority for this many fetch timeouts."""
+"""The check-quorum timeout, as a multiple of the fetch timeout.
+
+A leader resigns if no majority has fetched from it within this time.
+"""
 CAUGHT_UP_WITHIN_MS = 3_600_000
-"""A replica can become a voter if its last fetch is not older than this and it has reached the log's end once."""
+"""The maximum time since the last fetch of a replica that is to become a voter.
+
+The replica must also have reached the log end at least once.
+"""
 
 
 class ReplicaProgress:
@@ -124,10 +130,11 @@ class Leader(RoleState):
         return ends[len(ends) // 2] if ends else UNKNOWN
 
     def contacted_by(self, key: ReplicaKey, now_ms: float, timeout_ms: float) -> None:
-        """Restart the check-quorum timer once a majority, including the leader, has sent a request.
+        """Record a request from the replica `key`. Restart the check-quorum timer once a majority has been in contact,
+        counting the leader itself.
 
-        A single voter is a majority already: requests of observers restart the timer, so that it is current when one
-        of them becomes a voter.
+        If the leader is the only voter, it is a majority by itself. Requests from observers then restart the timer, so
+        that the timer has not run out when an observer becomes a voter.
         """
         if key.node_id == self.node_id:
             return
@@ -145,7 +152,9 @@ class Leader(RoleState):
         return observer.last_caught_up_ms > -math.inf and observer.last_fetch_ms > now_ms - CAUGHT_UP_WITHIN_MS
 
     def update_voters(self, voters: VoterSet) -> None:
-        """Apply a new voter set: new voters were observers, and removed voters become observers."""
+        """Apply a new voter set. Added voters keep the progress that they had as observers, and removed voters become
+        observers.
+        """
         before, self.voters = self.voters, {}
         for voter in voters.voters:
             known = before.get(voter.node_id)

@@ -1,7 +1,8 @@
-"""The leader: serves Fetch and FetchSnapshot, announces itself, and resigns without contact to a majority.
+"""The leader role: serves Fetch and FetchSnapshot, announces the leader, and resigns if it loses contact with a
+majority.
 
-A fetch at an offset confirms that the replica has everything below it on disk. Without new records it waits for them or
-for a new high watermark, and fails if this replica stops leading.
+A fetch at an offset confirms that the replica has all records below it on disk. If there are no new records, the fetch
+waits for records or for a new high watermark. A waiting fetch fails if this replica stops leading.
 """
 
 from __future__ import annotations
@@ -105,7 +106,9 @@ def handle_fetch(
 
 
 def _complete_fetches(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
-    """Respond to parked fetches with new records, a new high watermark, or an expired deadline."""
+    """Respond to each parked fetch for which there are new records or a new high watermark, or whose deadline has
+    passed.
+    """
     while due := [fetch for fetch in leader.parked if _has_news(raft, leader, fetch)]:
         leader.parked = [fetch for fetch in leader.parked if fetch not in due]
         for fetch in due:  # this records its position again, which may commit more

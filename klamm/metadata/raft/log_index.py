@@ -13,7 +13,10 @@ from klamm.tuples import NamedTuple
 
 
 class OffsetAndEpoch(NamedTuple):
-    """The end of a log or snapshot, and the id of the snapshot: the next offset, and the epoch of the last record."""
+    """The end of a log or snapshot: the offset after its last record, and the epoch of that record.
+
+    It also serves as a snapshot's id.
+    """
 
     offset: int
     epoch: int
@@ -25,7 +28,10 @@ class OffsetAndEpoch(NamedTuple):
 
 
 BOOTSTRAP_SNAPSHOT_ID = OffsetAndEpoch(0, 0)
-"""The 0-0 checkpoint, written by formatting. It is never replicated: the first leader writes its voters to the log."""
+"""The id of the bootstrap snapshot, which is written when the directory is formatted.
+
+That snapshot is never replicated. Instead, the first leader copies the voter set from it into the log.
+"""
 
 
 # The result of `validate` for the position that a replica fetches from.
@@ -59,7 +65,10 @@ class LogIndex:
 
     @property
     def last_epoch(self) -> int:
-        """The epoch of the last record, or of the snapshot if the log is empty; 0 without both."""
+        """The epoch of the last record.
+
+        For an empty log, it is the epoch of the latest snapshot, or 0 if there is no snapshot.
+        """
         if (epoch := self.epochs.latest_epoch) >= 0:
             return epoch
         latest = self.latest_snapshot

@@ -47,7 +47,11 @@ class VoteResponse(NamedTuple):
 
 
 class BeginQuorumEpochRequest(NamedTuple):
-    """A new leader's announcement. `voter` is the receiver (None in v0), and `endpoints` are the leader's (v1)."""
+    """A new leader's announcement.
+
+    `voter` is the intended receiver, and None in version 0. `endpoints` are the leader's listeners, which are sent from
+    version 1 on.
+    """
 
     voter: ReplicaKey | None
     leader_id: int

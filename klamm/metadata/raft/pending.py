@@ -18,9 +18,10 @@ class ParkedFetch(NamedTuple):
 
 
 class VoterChange(NamedTuple):
-    """An AddRaftVoter or RemoveRaftVoter in progress. `last_offset` is -1 until its record is written.
+    """An AddRaftVoter or RemoveRaftVoter request in progress.
 
-    `request_id` is None if the response was already sent when the record was written.
+    `last_offset` is the offset of the record with the new voter set, or -1 until that record is written. `request_id`
+    is None if the response has already been sent, without waiting for the commit.
     """
 
     request_id: int | None

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
     from klamm.metadata.raft.replica import RaftReplica
 
 _TICK_MIN_MS = 1
-"""The shortest time to the next Tick: everything due now has been done."""
+"""The minimum delay until the next Tick.
+
+An immediate Tick would find nothing to do, because `poll` has just run all due actions.
+"""
 
 
 def poll(raft: RaftReplica, now_ms: float) -> None:

@@ -62,10 +62,13 @@ class RaftReplica:
         self.high_watermark = 0
         """The committed offset that this replica knows. Never decreases."""
         self.leader_high_watermark = 0
-        """The highest high watermark in a fetch response. The records may not be here yet."""
+        """The highest high watermark that a leader has sent in a fetch response.
+
+        It may be beyond this replica's log end.
+        """
         self.synced_offset = log.end_offset
         self.voters_batch_offset = -1
-        """The start of the last batch with voters that this replica wrote as leader."""
+        """The base offset of the last batch with a voter set that this replica has written as the leader."""
         self.truncations = 0
         """The number of truncations since startup. See `Synced`."""
         self.is_shutting_down = False
@@ -106,19 +109,21 @@ class RaftReplica:
 
     @property
     def can_be_candidate(self) -> bool:
-        """Whether this replica takes part in elections: it is a voter, or its removal may not be committed.
+        """Whether this replica may stand for election: it is a voter, or its removal is not known to be committed.
 
-        Kafka allows only voters. But if a leader removes itself and is lost before another replica has that record,
-        its log is the longest and the others cannot elect anyone (Raft's thesis, §4.2.2).
+        Kafka allows only voters. But suppose that a leader removes itself, and loses its leadership before any other
+        replica has that record. It then has the longest log, so the other voters cannot elect anyone without it (Raft
+        thesis, §4.2.2).
         """
         return self.is_voter or self.history.was_voter(self.key, self.high_watermark)
 
     @property
     def served_end_offset(self) -> int:
-        """The offset up to which other replicas may fetch. It excludes a new voter set until this leader has synced it.
+        """The offset up to which other replicas may fetch. A new voter set is not served until this leader has synced
+        it.
 
-        A leader that loses the new set in a crash continues with the previous voters. Any of them that had already read
-        the new set might then neither vote nor become candidates.
+        A leader that lost the new set in a crash would continue with the previous voters. If one of those voters had
+        already read the new set, it might neither vote nor become a candidate.
         """
         is_synced = self.voters_batch_offset < self.synced_offset
         return self.log.end_offset if is_synced else self.voters_batch_offset
@@ -196,7 +201,9 @@ class RaftReplica:
         return errors.BROKER_NOT_AVAILABLE if self.is_shutting_down else errors.NONE
 
     def election_deadline_ms(self, now_ms: float) -> float:
-        """Return a random time one to two election timeouts from now, so that voters rarely run at the same time."""
+        """Return a random time between one and two election timeouts from now, so that voters rarely start elections at
+        the same time.
+        """
         timeout_ms = self.settings.election_timeout_ms
         jitter_ms = self.entropy.randrange(timeout_ms) if self.entropy is not None and timeout_ms else 0
         return now_ms + timeout_ms + jitter_ms
@@ -260,13 +267,16 @@ class RaftReplica:
         return self.log.end_offset - 1
 
     def leader_log_synced(self, leader: Leader) -> None:
-        """Count the leader's own disk like that of any other voter."""
+        """Update the leader's own progress after its log was synced, and advance the high watermark if possible."""
         if self.node_id in leader.voters:
             leader.voters[self.node_id].end_offset = self.synced_offset
         self.advance(leader)
 
     def advance(self, leader: Leader) -> None:
-        """Commit what a majority has. Requests that wait for it are completed at the end of the step."""
+        """Advance the high watermark to the offset that a majority has on disk.
+
+        Requests that wait for the commit are completed at the end of the step.
+        """
         if not leader.advance():
             return
         self.commit(leader.high_watermark)

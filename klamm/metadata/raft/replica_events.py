@@ -1,6 +1,7 @@
-"""The inputs and effects that only several replicas need: requests and responses, fetched records, snapshots.
+"""The inputs and effects that are only needed with several replicas: requests, responses, fetched records and
+snapshots.
 
-Separate from `events.py` because a single node has to start fast and never uses them.
+They are separate from `events.py` because a single node has to start fast and never uses them.
 """
 
 from __future__ import annotations
@@ -38,7 +39,10 @@ class UpgradeKRaftVersion(NamedTuple):
 
 
 class Shutdown(NamedTuple):
-    """Stop leading and take part in no election. `is_shutdown_complete` is set when no other replica needs this one."""
+    """Input: stop leading, and take part in no more elections.
+
+    `is_shutdown_complete` becomes True once no other replica needs this one.
+    """
 
 
 class RequestReceived(NamedTuple):
@@ -134,9 +138,9 @@ class SendResponse(NamedTuple):
 
 
 class WriteSnapshot(NamedTuple):
-    """Write a part of a fetched snapshot. A part at position 0 starts the file again.
+    """Effect: write a part of a fetched snapshot. A part at position 0 starts a new file.
 
-    After the last part: sync the file, rename it, read it, and step with SnapshotLoaded.
+    After the last part, the caller must sync, rename and read the file, and then pass SnapshotLoaded to `step`.
     """
 
     snapshot_id: OffsetAndEpoch

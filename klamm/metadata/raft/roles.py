@@ -186,7 +186,11 @@ class Follower(RoleState):
         self.is_loading = False
 
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
-        """Grant only PreVotes, and none once the leader has responded, so a cut-off replica cannot end the epoch."""
+        """Return whether to grant the vote. A follower grants only PreVotes, and only until it has fetched from its
+        leader.
+
+        This keeps a replica that is cut off from the leader from ending the epoch.
+        """
         return is_pre_vote and not self.has_fetched and is_log_up_to_date
 
 

@@ -126,10 +126,12 @@ def lose_pre_vote(raft: RaftReplica, state: Prospective, now_ms: float) -> None:
 def maybe_transition(
     raft: RaftReplica, leader_id: int, epoch: int, endpoints: tuple[VoterEndpoint, ...], now_ms: float
 ) -> None:
-    """Adopt the epoch and leader of another replica. Raises RaftError for a second leader in the current epoch.
+    """Adopt the epoch and leader that another replica reports. Raises RaftError for a second leader in the current
+    epoch.
 
-    If this node has lost its disk, others may still report it as the leader of an epoch that it does not know. It
-    keeps that leader: without one it could grant a vote, and the epoch would get a second leader.
+    If this node has lost its disk, other replicas may still report it as the leader of an epoch that it does not know.
+    The node then records itself as that epoch's leader. With no leader recorded, it could grant a vote, and the epoch
+    would get a second leader.
     """
     state = raft.state
     if epoch == state.epoch and leader_id != state.leader_id and NO_NODE not in (leader_id, state.leader_id):
@@ -152,10 +154,12 @@ def maybe_transition(
 
 
 def handle_leader_hint(raft: RaftReplica, error_code: int, hint: LeaderHint, now_ms: float) -> bool | None:
-    """Adopt the epoch and leader in a response. Return whether the request succeeded, or None to keep handling it.
+    """Adopt the epoch and leader that a response reports.
 
-    A response with no new information counts as a failure, because without the backoff the request would be repeated
-    thousands of times a second. A transition resets all connections, so there is no backoff after one.
+    Return whether the request succeeded, or None if the caller must go on to handle the rest of the response.
+
+    A response with no new information counts as a failure. This starts the retry backoff, without which the request
+    would be repeated thousands of times a second. A role transition resets all connections, so no backoff follows it.
     """
     endpoints = (hint.endpoint,) if hint.endpoint is not None else raft.voters.endpoints(hint.leader_id)
     if hint.epoch < raft.epoch or error_code == errors.UNKNOWN_LEADER_EPOCH:

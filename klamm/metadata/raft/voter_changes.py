@@ -67,7 +67,10 @@ def are_voters_committed(raft: RaftReplica, leader: Leader) -> bool:
 
 
 def complete(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
-    """Finish the change in progress if it is committed or has timed out. A written record stays after a timeout."""
+    """Finish the voter change in progress if it is committed or has timed out.
+
+    A timeout does not undo a record that is already written.
+    """
     change = leader.change
     if change is None:
         return
@@ -267,7 +270,10 @@ def upgrade(raft: RaftReplica, event: UpgradeKRaftVersion) -> None:
 
 
 def _supports(voter: Voter, level: int) -> bool:
-    """Return whether the voter is known to support the level. One without a directory id has not reported yet."""
+    """Return whether the voter is known to support this kraft.version level.
+
+    A voter without a directory id has not reported its levels yet.
+    """
     low, high = voter.kraft_versions
     return voter.directory_id != bytes(16) and low <= level <= high
 

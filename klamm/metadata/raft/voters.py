@@ -39,7 +39,8 @@ class ReplicaKey(NamedTuple):
 class Voter(NamedTuple):
     """A member of the voter set.
 
-    `directory_id` tells it from a later voter with the same node id and a new disk. It is zero for a static voter.
+    `directory_id` distinguishes this voter from a later one that has the same node id but a new disk. It is zero for a
+    static voter.
     """
 
     node_id: int

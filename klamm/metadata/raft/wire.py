@@ -1,8 +1,10 @@
-"""Converts the values of `messages.py` to Kafka's requests and responses, and back.
+"""Converts between the values of `messages.py` and Kafka's requests and responses.
 
 The cluster id, topic and partition are checked here, in Kafka's order.
-Versions: Vote 0-2, BeginQuorumEpoch and EndQuorumEpoch 0-1, Fetch 12-18, FetchSnapshot 0-1, and those of KIP-853. A
-PreVote cannot be encoded in Vote v0 and v1 (UnsupportedField); for the core this is UNSUPPORTED_VERSION.
+
+The supported versions are Vote 0-2, BeginQuorumEpoch and EndQuorumEpoch 0-1, Fetch 12-18, FetchSnapshot 0-1, and the
+APIs of KIP-853. Encoding a PreVote in Vote version 0 or 1 raises UnsupportedField, which reaches the core as
+UNSUPPORTED_VERSION.
 """
 
 from __future__ import annotations
@@ -223,7 +225,10 @@ def _endpoints(rows: Any) -> tuple[VoterEndpoint, ...]:
 
 
 def _the_partition(topics: Any, error_code: int = errors.INVALID_REQUEST) -> Any:
-    """Return the row of `__cluster_metadata-0`. Raises KafkaError if it is missing or not the only row."""
+    """Return the message's entry for `__cluster_metadata-0`.
+
+    Raises KafkaError if that entry is missing or is not the only one.
+    """
     if len(topics) == 1 and len(topics[0].partitions) == 1:
         topic, row = topics[0], topics[0].partitions[0]
         name = next((getattr(topic, field) for field in ("topic_name", "name", "topic") if hasattr(topic, field)), "")
@@ -240,7 +245,10 @@ def _the_partition(topics: Any, error_code: int = errors.INVALID_REQUEST) -> Any
 
 
 def response_message(value: m.RaftResponse, data: RecordBytes = b"") -> Message:
-    """Convert a core response to Kafka's message. `data` has the bytes for a Read or ReadSnapshot in it."""
+    """Convert a core response to Kafka's message.
+
+    If the response contains a Read or ReadSnapshot, `data` has the bytes that were read for it.
+    """
     if isinstance(value, m.AddRaftVoterResponse):
         return add.AddRaftVoterResponse(throttle_time_ms=0, error_code=value.error_code, error_message=value.message)
     if isinstance(value, m.RemoveRaftVoterResponse):

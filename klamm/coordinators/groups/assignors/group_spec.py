@@ -24,7 +24,7 @@ class GroupSpec(NamedTuple):
 
     members: Mapping[str, MemberSpec]
     partition_counts: Mapping[bytes, int]
-    """Topic id -> number of partitions, for all topics of the members."""
+    """Topic id -> number of partitions, for every topic that a member subscribes to."""
     is_homogeneous: bool
     """Whether all members are subscribed to the same topics."""
 

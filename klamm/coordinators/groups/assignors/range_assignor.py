@@ -1,6 +1,7 @@
 """The "range" assignor: each member gets a contiguous partition range of every subscribed topic.
 
-Topics with equal partition counts and subscribers are co-partitioned: a member gets the same range of each.
+Topics that have the same partition count and the same subscribers are co-partitioned: a member gets the same partition
+numbers in each of these topics.
 """
 
 from __future__ import annotations

@@ -79,7 +79,10 @@ class _Sharing:
         self._assign(owned)
 
     def _revoke(self, owned: Sequence[dict[bytes, set[int]]]) -> None:
-        """Revoke partitions from overloaded members, then unassign members from overshared partitions."""
+        """Revoke partitions from members above their quota.
+
+        Then, if a partition has too many members, revoke it from some.
+        """
         for number, held in self._held.items():
             excess = len(held) - self._quotas.get(number, 0)
             if excess > 0:

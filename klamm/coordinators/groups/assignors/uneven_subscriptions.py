@@ -13,7 +13,10 @@ from typing import Final
 from klamm.coordinators.groups.assignors.group_spec import Assignment, GroupSpec
 
 ROUNDS_MAX: Final = 16
-"""Kafka's limit on balancing rounds. Partly overlapping subscriptions could otherwise need many."""
+"""The maximum number of balancing rounds, as in Kafka.
+
+Without a limit, partly overlapping subscriptions could need many rounds.
+"""
 _NOBODY: Final = -1
 
 
@@ -48,7 +51,10 @@ class _Builder:
                         self._owners[topic_id][partition] = number
 
     def _sorted(self, topic_ids: Iterable[bytes]) -> list[bytes]:
-        """Sort topics by most partitions per subscriber, then by fewest subscribers."""
+        """Sort topics by their number of partitions per subscriber, highest first.
+
+        On a tie, fewer subscribers come first.
+        """
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:
             count = len(self.subscribers[topic_id])

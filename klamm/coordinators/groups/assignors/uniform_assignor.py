@@ -1,4 +1,6 @@
-"""The assignor "uniform": all members get the same number of partitions, and keep as many as possible."""
+"""The "uniform" assignor. It spreads the partitions evenly over the members, and moves as few partitions as
+possible.
+"""
 
 from __future__ import annotations
 
@@ -88,9 +90,10 @@ def _kept(
 
 
 def _with(kept: Assignment, added: Mapping[bytes, set[int]]) -> Assignment:
-    """Merge `added` into `kept`, with new topics first.
+    """Return the union of a member's `kept` and `added` partitions. Topics that are only in `added` come first.
 
-    Java prepends new keys to their bucket, and that order decides which partitions the member loses next.
+    This imitates Java, which prepends new keys to their hash bucket. The order decides which partitions the member
+    loses in the next assignment.
     """
     if not kept and len(added) == 1:
         return added

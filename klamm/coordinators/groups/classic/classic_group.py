@@ -87,7 +87,9 @@ class ClassicGroup(Group):
         self.protocol_name: str | None = None
         self.leader_id: str | None = None
         self.members: dict[str, ClassicMember] = {}
-        """Only this class may modify the dict, because `_rebalance` must stay in sync with it."""
+        """The members by member id. Only this class may modify the dict, because `_rebalance` must stay in sync with
+        it.
+        """
         self._rebalance: RebalanceMembers | None = None
         """Rebalance bookkeeping, built on demand. None while no JoinGroup or SyncGroup is outstanding."""
         self.static_members = _NO_STATIC_MEMBERS
@@ -105,7 +107,10 @@ class ClassicGroup(Group):
         self.is_storing = False
 
     def restore(self, value: GroupMetadataValue) -> None:
-        """Apply a record. Members that exist already keep their pending requests."""
+        """Set the group's state from a log record.
+
+        Members that are already in the group keep their pending requests.
+        """
         self.protocol_type = value.protocol_type or None
         self.protocol_name = value.protocol
         self.generation_id = value.generation
@@ -144,7 +149,7 @@ class ClassicGroup(Group):
         return self._rebalance
 
     def _recount(self) -> None:
-        """Rebuild the bookkeeping after a record has replaced the members, keeping pending joins and syncs."""
+        """Rebuild `_rebalance` after a log record has replaced the members. Pending joins and syncs are kept."""
         before = self._rebalance
         if before is not None:
             self._rebalance = None
@@ -198,7 +203,10 @@ class ClassicGroup(Group):
         rebalance.pending_sync.pop(member_id, None)
 
     def replace_static(self, instance_id: str, new_member_id: str) -> ClassicMember:
-        """Replace a static member by a new one with the same instance id. Pending requests of the old one fail."""
+        """Replace a static member with a new member that has the same instance id.
+
+        The old member's pending requests fail.
+        """
         old_id = self.static_members[instance_id]
         old = self.members[old_id]
         self.respond_to_join(old, join_error(errors.FENCED_INSTANCE_ID, old_id))
@@ -300,7 +308,10 @@ class ClassicGroup(Group):
     # Protocols
 
     def supports(self, protocol_type: str, protocols: Protocols) -> bool:
-        """Return whether a member with `protocols` can join. At least one must be supported by all members."""
+        """Return whether a member with `protocols` can join.
+
+        One of these protocols must be supported by all current members.
+        """
         if self.state is EMPTY:
             return bool(protocol_type) and bool(protocols)
         return protocol_type == self.protocol_type and any(map(self.rebalance.is_common, protocols))
@@ -388,7 +399,10 @@ class ClassicGroup(Group):
         )
 
     def is_subscribed(self, topic: str) -> bool:
-        """Return whether a member subscribes to `topic`. Consumers with unknown subscriptions match all topics."""
+        """Return whether any member subscribes to `topic`.
+
+        If the subscriptions cannot be decoded, a group of consumers is assumed to subscribe to every topic.
+        """
         if self.subscribed_topics is None:
             return self.protocol_type == CONSUMER
         return topic in self.subscribed_topics
@@ -436,8 +450,10 @@ class ClassicGroup(Group):
     def expiry_start_ms(self, commit_ms: int) -> int | None:
         """Return when an offset's retention period starts, or None if the offset cannot expire now.
 
-        In an empty group, it starts when the group became empty. It starts at the commit if the group never had
-        members, or if the group is a stable consumer group (whose unsubscribed topics may expire).
+        - If the group has never had members, the period starts at the commit.
+        - If the group is empty, the period starts when the group became empty.
+        - In a stable group of consumers, the period starts at the commit. Only offsets of unsubscribed topics expire
+          there.
         """
         if self.protocol_type is None:
             return commit_ms
@@ -466,5 +482,8 @@ def classic_group(groups: Groups, group_id: str) -> ClassicGroup | None:
 
 
 def join_error(code: int, member_id: str) -> JoinGroupResponse:
-    """Build a JoinGroup error response. Before version 7, the handler replaces the null protocol name."""
+    """Build a JoinGroup error response.
+
+    Its protocol name is null, which the request handler replaces for versions below 7.
+    """
     return JoinGroupResponse(error_code=code, protocol_name=None, leader="", member_id=member_id, members=[])

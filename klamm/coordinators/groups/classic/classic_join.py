@@ -80,7 +80,10 @@ class ClassicJoin:
         return changes.decide(self._join_new(changes, context, request, group, protocols))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Return whether group.max.size admits the member. In the join phase, only rejoined members count."""
+        """Return whether the member may join without exceeding group.max.size.
+
+        During the join phase, only the members that have already rejoined count towards the limit.
+        """
         member = group.members.get(member_id)
         if group.state is PREPARING_REBALANCE:
             has_joined = member is not None and member.join_reply is not None
@@ -262,7 +265,7 @@ class ClassicJoin:
 
 
 def _rebalance_timeout_ms(request: JoinGroupRequest) -> int:
-    """Return the rebalance timeout. Version 0 has none and uses the session timeout."""
+    """Return the request's rebalance timeout. JoinGroup version 0 has no such field, so its session timeout is used."""
     return request.session_timeout_ms if request.rebalance_timeout_ms == -1 else request.rebalance_timeout_ms
 
 

@@ -68,9 +68,9 @@ class ClassicMember:
 
     @property
     def is_alive_without_heartbeat(self) -> bool:
-        """Whether the session must not expire, because a pending request keeps the member from sending heartbeats.
+        """Whether the member is waiting for a JoinGroup or SyncGroup response, and so cannot send heartbeats.
 
-        This excludes new members, which have a separate timeout.
+        The session of such a member must not expire. This is False for new members, which have a separate timeout.
         """
         return not self.is_new and (self.join_reply is not None or self.sync_reply is not None)
 

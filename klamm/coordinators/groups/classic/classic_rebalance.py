@@ -32,7 +32,10 @@ log = logging.getLogger(__name__)
 
 
 def joined(group: ClassicGroup, member_id: str) -> JoinGroupResponse:
-    """Build the JoinGroup response for a member of the current generation. The leader's lists all members."""
+    """Build the JoinGroup response for a member of the current generation.
+
+    Only the leader's response lists the members.
+    """
     members = []
     if group.leader_id == member_id:
         members = [
@@ -65,7 +68,10 @@ class ClassicRebalance:
     # Rebalances
 
     def prepare_or_complete(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
-        """Start a rebalance after a membership change. If one is running, end its join phase once all have joined."""
+        """Start a rebalance after a membership change.
+
+        If the group is already in its join phase, end that phase if all members have joined.
+        """
         if group.can_rebalance:
             self.prepare(changes, group, reason, delay_min_ms)
         else:
@@ -100,7 +106,11 @@ class ClassicRebalance:
             self.complete_join(changes, group)
 
     def complete_join(self, changes: Changes, group: ClassicGroup) -> None:
-        """End the join phase: remove members that have not joined, select leader and protocol, respond to the rest."""
+        """End the join phase.
+
+        Dynamic members that have not rejoined are removed. Then the leader and the protocol are selected, and the
+        pending JoinGroups are answered.
+        """
         changes.cancel_timer(("join", group.group_id))
         missing = [m.member_id for m in group.members.values() if m.join_reply is None and not m.is_static]
         for member_id in missing:
@@ -175,7 +185,7 @@ class ClassicRebalance:
     # The sync phase
 
     def assigned(self, group: ClassicGroup) -> None:
-        """Record the event that the members have received this generation's assignment."""
+        """Add an "assign" event to the group's history: the members have received this generation's assignment."""
         self._note(group, "assign", "the members have their partitions")
 
     def end_sync_phase(self, changes: Changes, group: ClassicGroup) -> None:
@@ -256,7 +266,10 @@ class ClassicRebalance:
         return changes.decide(None)
 
     def drop(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Remove a member. A pending JoinGroup fails, so that its client joins as a new member."""
+        """Remove a member from the group.
+
+        Its pending requests fail with UNKNOWN_MEMBER_ID, so its client rejoins as a new member.
+        """
         group.respond_to_join(member, join_error(errors.UNKNOWN_MEMBER_ID, ""))
         member.respond_to_sync(errors.UNKNOWN_MEMBER_ID)
         group.remove(member.member_id)

@@ -46,7 +46,7 @@ class MemberRequests:
     # SyncGroup
 
     def sync(self, request: SyncGroupRequest) -> SyncDecision:
-        """Respond with the member's assignment. The response is a pending Reply until the leader has sent it."""
+        """Handle SyncGroup. The response is a pending Reply until the group's leader has sent the assignment."""
         changes = Changes()
         group = self._groups.get(request.group_id)
         if not isinstance(group, ClassicGroup) or group.state is EMPTY:

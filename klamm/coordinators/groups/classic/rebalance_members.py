@@ -11,9 +11,10 @@ if TYPE_CHECKING:
 
 
 class RebalanceMembers:
-    """Member counts that keep JoinGroup O(1), and the members whose JoinGroup or SyncGroup is outstanding.
+    """The bookkeeping of a rebalance: which members have yet to send JoinGroup or SyncGroup.
 
-    To change a member, call `remove`, change it, and call `add`.
+    It also keeps member counts, so that a JoinGroup takes O(1). To keep the counts right when a member changes, call
+    `remove` before the change and `add` after it.
     """
 
     __slots__ = ("_supporting", "joining", "members", "pending_join", "pending_sync")
@@ -24,9 +25,9 @@ class RebalanceMembers:
         """The number of members with a pending JoinGroup."""
         self._supporting: dict[str, int] = {}
         self.pending_join: dict[str, str] = {}
-        """Member ids that were issued but not yet used to join (KIP-394).
+        """The member ids that were issued to clients, but have not been used to join yet (KIP-394).
 
-        Each maps to itself, so the string is reused.
+        Each id maps to itself, so that the member can reuse the same string object when it joins.
         """
         self.pending_sync: dict[str, None] = {}
         """Members of this generation that have not sent SyncGroup yet."""
@@ -53,5 +54,5 @@ class RebalanceMembers:
 
     @property
     def is_over(self) -> bool:
-        """Whether no JoinGroup or SyncGroup is outstanding and no member waits for a JoinGroup response."""
+        """Whether all expected JoinGroup and SyncGroup requests have arrived, and all JoinGroups have been answered."""
         return not (self.pending_join or self.pending_sync or self.joining)

@@ -40,7 +40,8 @@ class ConsumerState(Enum):
 class ConsumerGroup(CommittingGroup[ConsumerMember]):
     """A consumer group (KIP-848).
 
-    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    The command that creates a group works on a temporary instance. The instance that the shard keeps is created when
+    the command's records are applied.
     """
 
     type_name = "consumer"
@@ -148,7 +149,8 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         return any(member.assigned_since(topic_id, partition) is not None for member in self.members.values())
 
     def holders(self) -> list[Holder]:
-        """Return the members that own partitions, for a group event, or [] if there are more than `HOLDERS_MAX`.
+        """Return the members that own partitions, to be listed in a group event. The list is empty if more than
+        `HOLDERS_MAX` members own partitions.
 
         This runs on every join, so large groups use an index instead of scanning all members.
         """

@@ -356,8 +356,11 @@ def _response(
 ) -> ConsumerGroupHeartbeatResponse:
     """Build the heartbeat response.
 
-    It includes the assignment only if that has changed, the member is joining, or the request has all fields set, as
-    clients do after an error.
+    The response includes the assignment only in these cases:
+
+    - The assignment has changed.
+    - The member is joining.
+    - The request has all fields set. Clients send such a request after an error.
     """
     is_full = (
         request.rebalance_timeout_ms != -1

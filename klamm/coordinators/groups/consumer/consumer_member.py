@@ -1,4 +1,4 @@
-"""A member of a consumer group: an immutable value that the records of the group describe."""
+"""The state of a consumer group member. It is immutable, and is built from the group's log records."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class ConsumerMember(NamedTuple):
     assigned: Owned = NOTHING
     revoking: Owned = NOTHING
     classic: ClassicProtocol | None = None
-    """None for a member that uses the consumer protocol."""
+    """The JoinGroup parameters of a member that uses the classic protocol. None if it uses the consumer protocol."""
 
     def moved_to(self, epoch: int, state: MemberState, assigned: Owned, revoking: Owned = NOTHING) -> ConsumerMember:
         """Return a copy with a new state and assignment. `epoch` may equal the current epoch."""
@@ -82,14 +82,17 @@ class OwnedTopic(Protocol):
 
 
 def owns_any(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Return whether `owned` includes a partition in `of`. A member that reports None is assumed to own one."""
+    """Return whether the member reports (in `owned`) at least one of the partitions `of`. True if `owned` is None."""
     if owned is None:
         return True
     return any(partition in of.get(topic.topic_id, ()) for topic in owned for partition in topic.partitions)
 
 
 def owns_only(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Return whether `owned` is a subset of `of`. False if the member reports None."""
+    """Return whether all partitions that the member reports (in `owned`) are among the partitions `of`.
+
+    False if `owned` is None.
+    """
     if owned is None:
         return False
     return all(

@@ -35,9 +35,9 @@ class Downgrade:
         self._settings, self._clock = settings, clock
 
     def is_due(self, group: ConsumerGroup, without: Collection[ConsumerMember], joining: int = 0) -> bool:
-        """Return whether the group should be downgraded once the members in `without` are gone.
+        """Return whether the group should become a classic group once the members in `without` have been removed.
 
-        `joining` is the number of classic members about to join.
+        `joining` is the number of classic members that are about to join.
         """
         gone = {member.member_id for member in without}
         count = len(group.members) - sum(member_id in group.members for member_id in gone) + joining
@@ -55,9 +55,10 @@ class Downgrade:
         joining: ConsumerMember | None = None,
         needs_rebalance: bool = True,
     ) -> None:
-        """Replace the group with a classic group that lacks the members in `without`.
+        """Convert the consumer group to a classic group, leaving out the members in `without`.
 
-        If `joining` is given, it replaces the single member in `without` and inherits its target assignment.
+        If `joining` is given, `without` has exactly one member. `joining` replaces that member and inherits its target
+        assignment.
         """
         gone = {member.member_id for member in without}
         targets = dict(group.targets)

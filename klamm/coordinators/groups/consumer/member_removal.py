@@ -52,7 +52,10 @@ class MemberRemoval(MemberTimeouts[ConsumerGroup]):
     def unused_patterns(
         self, group: ConsumerGroup, after: Subscriptions, patterns: Iterable[str | None]
     ) -> Iterable[Entry]:
-        """Yield tombstones for the `patterns` that no member uses any more, and remove them from `after`."""
+        """Yield a tombstone for each regex in `patterns` that no member uses any more.
+
+        `after` holds the group's subscriptions after the membership change. The unused regexes are removed from it too.
+        """
         for pattern in dict.fromkeys(patterns):
             if pattern and pattern not in after.patterns:
                 after.resolve(pattern, None)

@@ -1,4 +1,7 @@
-"""Resolves regex subscriptions to topics in the background. A later heartbeat delivers the partitions."""
+"""Finds the topics that match regex subscriptions, in the background.
+
+Members get the partitions of the matching topics in a later heartbeat.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ class PatternRefresh:
     ) -> None:
         self._groups, self._topics, self._runtime = groups, topics, runtime
         self._interval_ms = settings.pattern_refresh_interval_ms
-        """Patterns are resolved again after this time, even if there are no new topics."""
+        """The interval at which regexes are matched against the topics again, even if no topic was created."""
         self._min_interval_ms = settings.pattern_refresh_min_interval_ms
         self._hidden_topics = hidden_topics
         self._running: set[str] = set()

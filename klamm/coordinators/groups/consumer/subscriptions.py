@@ -11,7 +11,7 @@ from klamm.tuples import NamedTuple
 
 
 class ResolvedPattern(NamedTuple):
-    """The topics that match a pattern, at a version of the metadata."""
+    """The topics that matched a regex, and the metadata version at which they were matched."""
 
     topics: frozenset[str]
     version: int = 0
@@ -20,7 +20,10 @@ class ResolvedPattern(NamedTuple):
 
 _NOTHING: Final[Counter[str]] = Counter()
 _UNRESOLVED: Final[dict[str, ResolvedPattern]] = {}
-"""Shared empty values that save memory, as most groups use no regex or preferred assignor. Never modified."""
+"""Empty containers that are shared by all groups without a regex or a preferred assignor, to save memory.
+
+Never modified.
+"""
 
 
 class Subscriptions:
@@ -72,7 +75,10 @@ class Subscriptions:
 
     @property
     def is_homogeneous(self) -> bool:
-        """Whether all members are known to subscribe to the same topics. As in Kafka, different regexes differ."""
+        """Whether all members are known to subscribe to the same topics.
+
+        As in Kafka, two different regexes count as different subscriptions, even if they match the same topics.
+        """
         if not self.patterns:
             return all(self.names[name] == self.member_count for name in self.topics)
         if next(iter(self.patterns.values())) != self.member_count or self.names:

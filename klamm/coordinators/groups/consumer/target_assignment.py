@@ -18,7 +18,11 @@ NO_PARTITIONS: Final[Assignment] = {}
 
 
 class NewTargets(NamedTuple):
-    """The target assignments that changed, and (`own`) the target of the member that triggered the computation."""
+    """The result of `compute_targets`.
+
+    `changed` holds the target assignments that have changed, by member id. `own` is the target assignment of the member
+    that triggered the computation.
+    """
 
     changed: Mapping[str, Assignment]
     own: Assignment

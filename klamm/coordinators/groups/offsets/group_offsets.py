@@ -22,7 +22,7 @@ PARTITIONS_PER_STEP: Final = 64
 
 
 class OffsetReader(NamedTuple):
-    """The group and member in an OffsetFetch. Clients before version 9 send no member."""
+    """The group and the member that an OffsetFetch names. Before version 9, the request names only the group."""
 
     group_id: str
     member_id: str | None = None

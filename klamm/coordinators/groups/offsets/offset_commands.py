@@ -146,7 +146,10 @@ class OffsetCommands:
     # moment.
 
     def of_deleted_topics(self, ids: Mapping[str, Set[bytes]]) -> Iterator[CoordinatorRecord | None]:
-        """Yield tombstones for the offsets of deleted topics. `ids` maps each topic name to its possible ids."""
+        """Yield tombstones for the offsets of deleted topics.
+
+        `ids` maps each deleted topic's name to the topic ids that its offsets may be stored with.
+        """
         for group_id in sorted(self._offsets.groups()):
             yield None
             for name in self._offsets.topic_names(group_id):
@@ -172,7 +175,10 @@ class OffsetCommands:
                 yield from group.tombstones()
 
     def _is_unused(self, group: Group, deleted: Mapping[tuple[str, int], CommittedOffset]) -> bool:
-        """Return whether the group is empty and has no offsets except `deleted`, whose tombstones may be pending."""
+        """Return whether the group has no members, and no offsets other than those in `deleted`.
+
+        The offsets in `deleted` are ignored because their tombstones may not have been applied yet.
+        """
         if self._groups.get(group.group_id) is not group or not group.is_empty:
             return False
         topics = self._offsets.topics(group.group_id)

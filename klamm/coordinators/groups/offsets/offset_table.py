@@ -48,7 +48,9 @@ class OffsetTable:
         self._order = 0
 
     def apply(self, key: OffsetCommitKey, value: OffsetCommitValue | None, producer_id: int = -1) -> None:
-        """Apply one record; with a producer id its offset is pending until `end_transaction`."""
+        """Apply one offset record. If the record has a producer id, the offset stays pending until
+        `end_transaction`.
+        """
         self._order += 1
         group, topic, partition = key.group, key.topic, key.partition
         if value is None:
@@ -69,8 +71,9 @@ class OffsetTable:
         table.setdefault(group, {}).setdefault(topic, {})[partition] = offset
 
     def end_transaction(self, producer_id: int, commit: bool, uncommitted: Uncommitted | None = None) -> None:
-        """Apply a transaction marker. As in compaction, the offset that is later in the log wins.
+        """Apply a transaction marker: commit or drop the producer's pending offsets.
 
+        A pending offset replaces a committed one only if its record is later in the log, as in compaction.
         `uncommitted` remembers the replaced offsets until the marker is committed.
         """
         pending = self._pending.pop(producer_id, None)
@@ -131,7 +134,10 @@ class OffsetTable:
         return list(dict.fromkeys(topic for table in tables for topic in table.get(group, _NO_OFFSETS)))
 
     def partitions_of(self, group: str, topic: str, topic_ids: Set[bytes]) -> list[int]:
-        """Return the partitions of `topic` whose committed or pending offset in `group` has one of `topic_ids`."""
+        """Return the partitions of `topic` for which `group` has an offset that was stored with one of `topic_ids`.
+
+        Both committed and pending offsets count.
+        """
         indexes: dict[int, None] = {}
         for table in (self._committed, *self._pending.values()):
             for index, offset in table.get(group, _NO_OFFSETS).get(topic, {}).items():
@@ -153,5 +159,8 @@ def _remove(table: dict[str, TopicOffsets], group: str, topic: str, partition: i
 
 
 def has_topic_id(offset: CommittedOffset, topic_id: bytes) -> bool:
-    """Return whether the offset belongs to the topic with this id. A zero id on either side matches."""
+    """Return whether the offset belongs to the topic `topic_id`.
+
+    Also true if either of the two topic ids is zero (unknown).
+    """
     return ZERO_UUID in (offset.topic_id, topic_id) or offset.topic_id == topic_id

@@ -30,7 +30,8 @@ from klamm.metadata.image.topics import TopicsImage
 class ShareGroup(EpochGroup[ShareMember]):
     """A share group (KIP-932).
 
-    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    The command that creates a group works on a temporary instance. The instance that the shard keeps is created when
+    the command's records are applied.
     """
 
     type_name = "share"
@@ -117,8 +118,8 @@ class ShareGroup(EpochGroup[ShareMember]):
         raise self._no_offsets()
 
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """Accept OffsetFetch. Share groups have no offsets, so the response is that for an unknown group,
-        as in Kafka.
+        """Accept every OffsetFetch. Share groups have no offsets, so as in Kafka, they get the same response as an
+        unknown group.
         """
 
     def validate_offset_delete(self) -> None:

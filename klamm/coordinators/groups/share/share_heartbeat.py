@@ -40,7 +40,11 @@ log = logging.getLogger(__name__)
 
 
 class HeartbeatResult(NamedTuple):
-    """A heartbeat's result: the response, the start offsets to initialize, and the group epoch as state epoch."""
+    """The result of a share group heartbeat.
+
+    `uninitialized` holds the start offsets of the partitions that the share coordinator must initialize. `state_epoch`
+    is the state epoch for that request, which is the group epoch.
+    """
 
     response: ShareGroupHeartbeatResponse
     uninitialized: Offsets | None = None
@@ -241,11 +245,11 @@ class ShareHeartbeat:
     def _begin_initializing(
         self, changes: Changes, group: ShareGroup, before: ShareMember, after: ShareMember
     ) -> Offsets:
-        """Mark subscribed partitions without share state as initializing, and return their start offsets.
+        """Mark the subscribed partitions that have no share state as initializing, and return their start offsets.
 
-        They are initialized once this record is committed. A topic that is new to the group starts at -1, which means
-        `share.auto.offset.reset`. Partitions added to a known topic start at 0, because all their records are newer
-        than the subscription (KAFKA-20742).
+        The share coordinator is asked to initialize them once the record with this mark is committed. A topic that is
+        new to the group starts at -1, which means `share.auto.offset.reset`. Partitions added to a known topic start at
+        0, because all their records are newer than the subscription (KAFKA-20742).
         """
         topics, group_id = self._topics.image.topics, group.group_id
         missing = uninitialized(topics, group.counts_with(before, after), self._known_partitions(group))
@@ -261,7 +265,10 @@ class ShareHeartbeat:
         }
 
     def _known_partitions(self, group: ShareGroup) -> ByTopic:
-        """Return the partitions that are initialized, or whose initialization is not yet due for a retry."""
+        """Return the partitions that need no initialization request now.
+
+        These are the initialized partitions, and those whose last request is too recent to be retried.
+        """
         partitions = group.partitions
         if not partitions.initializing:
             self._requested_ms.pop(group.group_id, None)

@@ -1,7 +1,7 @@
 """The commands that initialize, alter and delete the start offsets of one shard's share groups.
 
-The share coordinator stores the offsets. The group's log records each operation before it is requested, and again when
-it is done.
+The share coordinator stores the offsets. Each operation is written to the group's log twice: before it is sent to the
+share coordinator, and when it is done.
 """
 
 from __future__ import annotations

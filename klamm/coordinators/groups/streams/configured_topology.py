@@ -177,7 +177,10 @@ class _Counts:
 
 
 def _copartitioned(part: Subtopology) -> Iterable[set[str]]:
-    """Yield the topic names of each copartition group, which stores them as indexes into the subtopology's lists."""
+    """Yield the topic names of each copartition group.
+
+    The groups themselves store only indexes into the subtopology's topic lists.
+    """
     external, internal = part.source_topics, part.repartition_source_topics
     for group in part.copartition_groups:
         if not all(0 <= i < len(external) for i in group.source_topics) or not all(

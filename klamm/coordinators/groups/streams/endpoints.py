@@ -17,7 +17,11 @@ EndpointRow = StreamsGroupHeartbeatResponse.EndpointToPartitions
 def endpoint_rows(
     group: StreamsGroup, member: StreamsMember, topology: Topology, topics: TopicsImage
 ) -> list[EndpointRow]:
-    """Return an entry for each member with an endpoint. `member` is new or updated, and may replace a static member."""
+    """Build the response's endpoint list, with one entry for each member that has an endpoint.
+
+    `member` is the new or updated sender of the heartbeat. It takes the place of a static member with the same instance
+    id.
+    """
     replaced = group.static_member(member.instance_id)
     others = [peer for peer in group.members.values() if peer.member_id != member.member_id and peer is not replaced]
     return [

@@ -43,7 +43,10 @@ class StreamsDescription(GroupDescriber[StreamsGroup, DescribedStreamsGroup]):
 
 
 def _topology(group: StreamsGroup) -> _Topology | None:
-    """Describe the group's topology. Once it is ready, this includes the computed partition counts."""
+    """Describe the group's topology.
+
+    If the topology's topics are ready, the description includes their computed partition counts.
+    """
     if group.topology is None:
         return None
     partitions = group.configured.partitions if group.configured is not None and group.configured.is_ready else {}

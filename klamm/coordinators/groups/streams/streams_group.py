@@ -37,7 +37,8 @@ class TaskOffsets:
 class StreamsGroup(CommittingGroup[StreamsMember]):
     """A streams group (KIP-1071).
 
-    The command that creates a group works on a temporary instance. Replaying its records creates the lasting one.
+    The command that creates a group works on a temporary instance. The instance that the shard keeps is created when
+    the command's records are applied.
     """
 
     type_name = "streams"
@@ -56,7 +57,10 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         self.shutdown_member_id: str | None = None
         """The member that has requested an application shutdown."""
         self.endpoint_epoch = 0
-        """Bumped when a member's endpoint changes, or when a member with an endpoint gets different tasks."""
+        """The version of the group's endpoint information.
+
+        It is bumped when a member's endpoint changes, or when a member with an endpoint gets different tasks.
+        """
         self.task_offsets: dict[str, TaskOffsets] = {}
 
     # Records

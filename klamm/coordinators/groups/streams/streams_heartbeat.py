@@ -221,7 +221,10 @@ class StreamsHeartbeat:
         values: StreamsValues,
         has_new_member: bool,
     ) -> tuple[_Application, int]:
-        """Configure the topology and bump the group epoch if anything has changed. Return both results."""
+        """Match the topology against the cluster's topics, and bump the group epoch if anything has changed.
+
+        Return the matched topology and the group epoch.
+        """
         topology, topics = _topology(changes, group, request), self._topics.image.topics
         configured, metadata_hash = group.configured, group.metadata_hash
         if configured is None or group.has_unchecked_topics(topics):
@@ -309,7 +312,10 @@ def _replaced(changes: Changes, group: StreamsGroup, known: StreamsMember, membe
 
 
 def _assignment_inputs(member: StreamsMember) -> tuple[object, ...]:
-    """Return the member fields that affect assignment. A static member's other changes trigger none (KAFKA-20169)."""
+    """Return the member fields that affect the assignment.
+
+    If a static member changes only other fields, no new assignment is computed (KAFKA-20169).
+    """
     return member.topology_epoch, member.rack_id, member.client_tags, member.process_id
 
 

@@ -1,4 +1,4 @@
-"""A member of a streams group: an immutable value that the records of the group describe."""
+"""The state of a streams group member. It is immutable, and is built from the group's log records."""
 
 from __future__ import annotations
 

@@ -22,10 +22,12 @@ class StreamsGroupMetadata(NamedTuple):
     validated_epoch: int = -1
     """The topology epoch that was last validated against the cluster's topics, or -1."""
     configs: tuple[tuple[str, str], ...] = ()
-    """The settings of the last assignment."""
+    """The group settings that were in effect for the last assignment, as (name, value) pairs."""
     stored_description_epoch: int = -1
     failed_description_epoch: int = -1
-    """Used by Kafka's topology description plugins (KIP-1331). klamm only preserves these two values."""
+    """The two epochs that Kafka stores for its topology description plugins (KIP-1331). klamm preserves them, but does
+    not use them.
+    """
 
 
 def group_record(group_id: str, epoch: int, facts: StreamsGroupMetadata) -> CoordinatorRecord:

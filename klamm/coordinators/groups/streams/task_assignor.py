@@ -44,7 +44,10 @@ def assign_tasks(group: TaskGroup) -> dict[str, Tasks]:
 
 
 class _Quota:
-    """The per-member task quota. When a member reaches it, it is recomputed for the remaining tasks and members."""
+    """The number of tasks that a member may get.
+
+    Whenever a member reaches it, the quota is recomputed from the remaining tasks and members.
+    """
 
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks, self._members = tasks, members
@@ -54,7 +57,7 @@ class _Quota:
         return -(-self._tasks // self._members) if self._members else 0
 
     def has(self, count: int) -> None:
-        """Note that a member now has `count` tasks, and recompute the quota if that fills it."""
+        """Record that a member now has `count` tasks. If the member has thus reached the quota, recompute the quota."""
         if count == self.size:
             self._tasks -= count
             self._members -= 1
@@ -156,9 +159,10 @@ class _Assignment:
         self._share.has(count)
 
     def _least_loaded(self, member_ids: Iterable[str], standby: Task | None = None) -> str | None:
-        """Return the least loaded member, skipping processes that already have the task `standby`.
+        """Return the least loaded of `member_ids`. If `standby` is given, skip members whose process already has that
+        task.
 
-        A member beats an earlier candidate only if both its own load and its process's load are lower.
+        A member replaces the best candidate so far only if both its own load and its process's load are lower.
         """
         best, lowest = None, (0.0, 0)
         for member_id in member_ids:
@@ -188,7 +192,10 @@ class _Assignment:
                     break
 
     def _known_standby(self, task: Task) -> str | None:
-        """Return a member that has had the task and can take a standby of it, or None."""
+        """Return a member that has run `task` or has its state, and can take it as a standby.
+
+        Return None if there is no such member.
+        """
         owner = self._owners.get(task)
         if owner is not None and task not in self._process_of[owner].tasks and self._has_room(owner, self._share):
             return owner
@@ -196,7 +203,9 @@ class _Assignment:
         return known if self._has_room(known, self._share) else None
 
     def _assign_standby(self, task: Task, by_load: JavaQueue[_Process]) -> bool:
-        """Assign a standby to the least loaded process without the task, if there is one."""
+        """Assign `task` as a standby to the least loaded process that does not have the task yet, if there is such a
+        process.
+        """
         taken: list[_Process] = []
         is_assigned = False
         while by_load and not is_assigned:

@@ -68,7 +68,10 @@ def reconciled(member: StreamsMember, target: TargetTasks, owned: Tasks | None, 
 
 
 def _free(member: StreamsMember, wanted: Tasks, holders: TaskHolders) -> Tasks:
-    """Return the wanted tasks that the member does not have in that role yet, and can take now."""
+    """Return the tasks in `wanted` that the member can take now.
+
+    Tasks that it already has in the wanted role are left out.
+    """
     return Tasks(
         *(
             frozenset(task for task in target - own if _is_free(member, role, task, holders))

@@ -29,8 +29,10 @@ class Topology:
         """All topics that must exist before the application can run."""
 
     def is_same(self, other: Topology) -> bool:
-        """Compare two topologies. As in Kafka, the order of subtopologies is ignored, but that of their
-        topics is not.
+        """Return whether two topologies are equal.
+
+        As in Kafka, the order of the subtopologies does not matter, but the order of the topics within a subtopology
+        does.
         """
         return self.epoch == other.epoch and self.parts == other.parts
 

@@ -40,7 +40,10 @@ class BatchAt(NamedTuple):
 
 
 class Unreadable(NamedTuple):
-    """The unreadable rest of a file. `is_torn` is True if a batch starts there but the file ends within it."""
+    """The rest of a file, from the position at which it can no longer be read.
+
+    `is_torn` is True if a batch starts at that position, but the file ends before the batch does.
+    """
 
     position: int
     size_bytes: int
@@ -51,10 +54,11 @@ class Unreadable(NamedTuple):
 def walk(
     file: File, position: int = 0, end: int | None = None, progress: Callable[[int], None] | None = None
 ) -> Iterator[BatchAt | Unreadable]:
-    """Yield the batches from the boundary `position` to `end`, followed by an Unreadable if the rest is damaged.
+    """Yield the batches between the byte positions `position` and `end`, followed by an Unreadable if the rest is
+    damaged.
 
-    Without `end`, the file is read to its end, even if it grows during the walk. `progress` is called with the size of
-    each batch.
+    A batch must start at `position`. If `end` is None, the file is read to its end, even if it grows during the walk.
+    `progress` is called with the size of each batch.
     """
     size = file.size() if end is None else min(end, file.size())
     window, start = memoryview(b""), position
@@ -92,7 +96,10 @@ _TORN: Final = "the file ends within a batch"
 
 
 def _frame(window: memoryview, left: int) -> int | str:
-    """Return the size of the batch at the start of `window`, or why there is none. `left` bytes remain in the file."""
+    """Return the size of the batch at the start of `window`, or a message that says why no batch starts there.
+
+    `left` is the number of bytes that remain in the file.
+    """
     if left < _FRAME_BYTES or len(window) < _FRAME_BYTES:
         return f"{_TORN}: {left} bytes are left"
     size: int = _INT32.unpack_from(window, records.BATCH_LENGTH_AT)[0]

@@ -64,7 +64,11 @@ class PartitionName(NamedTuple):
 
 
 class DataFile(NamedTuple):
-    """One file. `offset` is the number in its name, or -1; `epoch` is that of a metadata snapshot, else -1."""
+    """A data file, classified by its name.
+
+    `offset` is the offset in the file name, or -1 if there is none. `epoch` is the epoch in a metadata snapshot's name,
+    and -1 for other files.
+    """
 
     path: str
     kind: str
@@ -77,7 +81,7 @@ class DataFile(NamedTuple):
 
     @property
     def stem(self) -> str:
-        """The path without the suffix of the kind, which all files of one segment share."""
+        """The path without its suffixes. It is the same for all files of one segment."""
         directory, slash, name = self.path.rpartition("/")
         return f"{directory}{slash}{name.partition('.')[0]}"
 

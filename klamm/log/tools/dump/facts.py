@@ -24,7 +24,10 @@ DAMAGE: Final = frozenset(
         "time_index_offset_not_found",
     }
 )
-"""The kinds of facts that always report damage. See `is_damage` for the others."""
+"""The kinds of facts that always mean damage.
+
+Facts of some other kinds mean damage depending on their fields (see `is_damage`).
+"""
 
 
 @dataclass(frozen=True)

@@ -24,11 +24,17 @@ if TYPE_CHECKING:
 OFFSET_ENTRY: Final = struct.Struct(">ii")
 TIME_ENTRY: Final = struct.Struct(">qi")
 _TXN_ENTRY: Final = struct.Struct(">bBqqqq")
-"""Kafka reads only the first byte of the version."""
+"""The layout of a transaction index entry.
+
+The int16 version is split into two bytes, because Kafka reads only the first.
+"""
 
 
 def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """Yield the facts of an offset or time index: each entry and its errors, or `sanity`, `empty` or `damage`."""
+    """Yield the facts of an offset index or time index.
+
+    These are its entries and their errors, or else a single `sanity`, `empty` or `damage` fact.
+    """
     data = disk.read(file.path)
     if options.progress is not None:
         options.progress(len(data))
@@ -134,7 +140,10 @@ def _last_offset(log: File, position: int, size: int) -> int | None:
 
 
 def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
-    """Return the increasing prefix of the segment's offset index as (offset, position), for use as search hints."""
+    """Return the entries of the segment's offset index as (offset, position), for use as search hints.
+
+    The list ends before the first entry that is out of order.
+    """
     try:
         data = disk.read(file.stem + OFFSET_INDEX_SUFFIX + (file.pending or ""))
     except FileNotFoundError:

@@ -151,7 +151,9 @@ def _record_fact(path: str, batch: Batch, record: Record, decoder: Decoder | Non
 
 
 def _add_lossless(fact: Fact, record: Record) -> None:
-    """Add the raw bytes in base64 for a key or value whose decoded string has replacement characters."""
+    """Add the raw bytes of a record's key or value to `fact`, in base64, if decoding them produced replacement
+    characters.
+    """
     for name, data in (("key", record.key), ("value", record.value)):
         if data is not None and isinstance(fact[name], str) and "\ufffd" in fact[name]:
             fact[f"{name}_base64"] = base64.b64encode(data).decode()

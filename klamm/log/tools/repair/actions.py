@@ -24,7 +24,7 @@ DROP: Final = "drop"
 REBUILD: Final = "rebuild"
 WRITE: Final = "write"
 LEAVE: Final = "leave"
-"""Reports a problem that the repair cannot fix."""
+"""The kind of action that only reports a problem, because the repair cannot fix it."""
 
 
 class Action(NamedTuple):

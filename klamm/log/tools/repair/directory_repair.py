@@ -1,4 +1,6 @@
-"""Repairs a data directory: its partitions, and then checkpoints with offsets beyond their logs."""
+"""Repairs a data directory: first its partitions, then the checkpoint entries that point beyond the end of
+their log.
+"""
 
 from __future__ import annotations
 

@@ -51,9 +51,12 @@ class PartitionPlan:
     topic_id: bytes | None = None
     log_start_offset: int = 0
     cleaned_offset: int = 0
-    """Records below this offset were compacted."""
+    """The offset below which the log was compacted."""
     is_drop_wanted: bool = False
-    """Keep the batches after damage, with a gap in the offsets, instead of truncating the log there."""
+    """Whether to drop only the damaged bytes, which leaves a gap in the offsets.
+
+    Otherwise the log is truncated at the first damage.
+    """
 
 
 def repair_partition(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entropy) -> int:
@@ -91,7 +94,10 @@ def repair_partition(actions: Actions, plan: PartitionPlan, clock: Clock, entrop
 
 
 def _repair_epochs(actions: Actions, wrong: list[WrongEpoch]) -> None:
-    """Give batches the leader epoch of their neighbours. The old epoch is reported, so no bytes are kept."""
+    """Overwrite each wrong leader epoch with the epoch of the neighbouring batches.
+
+    Nothing is quarantined, because the report includes the old epoch.
+    """
     for batch in wrong:
         message = f"leader epoch {batch.neighbours_epoch} instead of {batch.epoch} in the batch at {batch.position}"
         actions.do(Action(WRITE, batch.path, message), partial(_write_epoch, actions.disk, batch))
@@ -193,9 +199,10 @@ def _recover(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entro
 
 
 def _finish_empty(disk: Disk, log: PartitionLog) -> None:
-    """Remove outdated indexes and epochs of empty segments, for which a close writes nothing.
+    """Remove the outdated indexes and leader epochs of empty segments, because closing the log does not rewrite them.
 
-    Leaves empty indexes: Kafka forgets the log's producers if an index is missing, even after a clean shutdown.
+    The offset and time indexes are left as empty files. If an index is missing, Kafka forgets the log's producers, even
+    after a clean shutdown.
     """
     for segment in log.segments:
         if not segment.size:

@@ -8,11 +8,11 @@ from typing import Any, Final
 from klamm.tuples import NamedTuple
 
 ERROR: Final = "error"
-"""Data is damaged or inconsistent, or a broker would not start."""
+"""The severity of a finding that means that data is damaged or inconsistent, or that a broker would not start."""
 WARNING: Final = "warning"
-"""Startup repairs the problem, or it only costs time."""
+"""The severity of a problem that startup repairs, or that only costs time."""
 INFO: Final = "info"
-"""Nothing is wrong: traces of a kill or of work in progress."""
+"""The severity of a finding that is no problem, such as the traces of a killed broker or of work in progress."""
 SEVERITIES: Final = (ERROR, WARNING, INFO)
 
 
@@ -37,7 +37,7 @@ Report = Callable[[Finding], None]
 
 
 class WrongEpoch(NamedTuple):
-    """A batch whose leader epoch contradicts its neighbours'. No checksum covers it."""
+    """A batch whose leader epoch contradicts the epochs of the batches around it. The CRC does not cover that field."""
 
     path: str
     position: int

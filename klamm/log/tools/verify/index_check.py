@@ -58,7 +58,9 @@ class IndexCheck:
             self._report(Finding(severity, code, self.path, message, recovery, offset))
 
     def finish(self, is_pending: bool, is_clean: bool, segment_size: int) -> None:
-        """Report what is left at the end of the segment."""
+        """Finish the check at the end of the segment: report entries beyond that end, a missing index, and the number
+        of wrong entries not shown.
+        """
         while self._next is not None:
             self.wrong("index_beyond_log", "an entry points beyond the end of the segment", offset=self._next_offset())
             self._next = next(self._rows, None)
@@ -77,7 +79,7 @@ class IndexCheck:
 
 
 class OffsetIndexCheck(IndexCheck):
-    """Every entry must have the last offset of the batch at its position."""
+    """Checks an offset index: every entry must have the last offset of the batch at the entry's position."""
 
     entry, offset_at = OFFSET_ENTRY, 0
 
@@ -95,7 +97,9 @@ class OffsetIndexCheck(IndexCheck):
 
 
 class TimeIndexCheck(IndexCheck):
-    """Every entry must have the highest timestamp so far and the last offset of its batch."""
+    """Checks a time index: every entry must have the highest timestamp so far, and the last offset of the batch with
+    that timestamp.
+    """
 
     entry, offset_at = TIME_ENTRY, 1
 

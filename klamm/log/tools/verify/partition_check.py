@@ -73,7 +73,9 @@ class PartitionCheck:
         self._batch_end = 0
         """The next offset after the last batch. After compaction, the next segment can begin at a higher one."""
         self._raised: tuple[str, int, int] | None = None
-        """(path, position, previous epoch) of the last batch if it has raised the epoch; else None."""
+        """(path, position, previous epoch) of the last batch, if its leader epoch is higher than that of the batch
+        before it. Otherwise None.
+        """
         self._next_offset = 0
 
     def run(self) -> PartitionChecked:

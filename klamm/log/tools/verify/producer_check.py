@@ -1,7 +1,7 @@
 """Checks producer snapshots and aborted transactions against a replay of the log.
 
-Batches that were deleted at the log's start, or compacted, cannot be replayed. Then only the remaining ones are
-compared.
+Batches that retention or compaction has removed cannot be replayed. In such a log, the check compares only what the
+remaining batches show.
 """
 
 from __future__ import annotations
@@ -126,7 +126,10 @@ class ProducerCheck:
             self._mismatch(path, offset, f"producers that never wrote: {', '.join(map(str, sorted(seen)))}")
 
     def _missing(self, path: str, offset: int, replayed: ProducerStateEntry) -> None:
-        """Report a producer that a snapshot lacks if its transaction is open. Other producers may have expired."""
+        """Report that a producer is missing from a snapshot, if that producer has an open transaction.
+
+        A producer without an open transaction may simply have expired.
+        """
         if replayed.current_txn_first_offset >= 0:
             message = f"producer {replayed.producer_id} is missing, but has an open transaction"
             self._wrong(ERROR, "snapshot_mismatch", path, message, _TRUSTED, offset)

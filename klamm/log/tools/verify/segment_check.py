@@ -1,6 +1,7 @@
-"""Checks a segment in one pass: sizes, checksums, order, offsets, on request every record, and its indexes.
+"""Checks a segment in one pass: the sizes, checksums, order and offsets of its batches, its indexes, and optionally
+every record.
 
-After damage it continues with the next valid batch, to report all errors of a file at once.
+After damage, the check continues with the next valid batch, so that all errors of a file are reported at once.
 """
 
 from __future__ import annotations
@@ -34,8 +35,9 @@ class SegmentInfo(NamedTuple):
     next_base_offset: int
     """Where the next segment begins; OFFSET_MAX for the last one."""
     is_reread: bool
-    """Whether the next startup recovers this segment, as it does from the recovery point on after an
-    unclean shutdown.
+    """Whether the next startup will recover this segment.
+
+    After an unclean shutdown, it recovers all segments from the recovery point on.
     """
     is_clean: bool
     is_running: bool
@@ -139,9 +141,10 @@ def _reason(step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> 
 
 
 def _odd_offset(file: File, step: BatchAt | Unreadable, segment: SegmentInfo, expected: int) -> tuple[str, str] | None:
-    """Detect a corrupt base offset: the batch skips ahead, but the next batch continues from before the gap.
+    """Detect a corrupt base offset: the batch's offset skips ahead, but the next batch continues from the offset before
+    that gap.
 
-    No checksum covers that field. Trusting it would make all later batches look out of order.
+    No checksum covers the base offset. Trusting a corrupt one would make all later batches look out of order.
     """
     if not isinstance(step, BatchAt) or step.batch.base_offset == expected:
         return None
