@@ -45,7 +45,11 @@ _EARLY: Final = 0.8
 Early heartbeats are answered immediately, not held.
 """
 _JAVA_REST_PER_INTERVAL: Final = 10
-"""The idle time, measured in heartbeat intervals, after which a Java client's interval is doubled."""
+"""The minimum ratio of a group's idle time to a Java client's heartbeat interval.
+
+The interval is doubled whenever the doubled value still meets this ratio. For example, it becomes 200 ms after 2 s of
+idle time.
+"""
 _STRAIN_STEP_MS: Final = 500
 """The time window within which several signs of overload count as one."""
 _STRAIN_MS: Final = 20_000

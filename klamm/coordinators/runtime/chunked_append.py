@@ -14,10 +14,7 @@ from klamm.log.state_machine import Decision, Driver
 
 STEPS: Final = 200
 KEY_BYTES: Final = 16384
-"""The maximum total size of the record keys in one chunk.
-
-It is chosen so that a chunk fits in all but the smallest `max.message.bytes`.
-"""
+"""The total size of the record keys at which a chunk is full. `max.message.bytes` is rarely smaller than this."""
 
 
 def append_in_chunks(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:

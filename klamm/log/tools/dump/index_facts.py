@@ -31,9 +31,10 @@ The int16 version is split into two bytes, because Kafka reads only the first.
 
 
 def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """Yield the facts of an offset index or time index.
+    """Yield the facts of an offset index or time index: its entries, their errors, and any `damage`.
 
-    These are its entries and their errors, or else a single `sanity`, `empty` or `damage` fact.
+    An index without entries yields an `empty` fact. With `options.index_sanity_check`, a `sanity` fact replaces the
+    entries.
     """
     data = disk.read(file.path)
     if options.progress is not None:
