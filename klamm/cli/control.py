@@ -25,7 +25,7 @@ URL_VARIABLE: Final = "KLAMM_CONTROL"
 _DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
 _CHECK_S: Final = 5.0
 _RESPONSE_S: Final = 35.0
-"""The time beyond a control's own timeout for which the command waits for the response."""
+"""How much longer than the control's own timeout the command waits for the response."""
 _EPILOG: Final = """\
 controls:
 {controls}
@@ -94,9 +94,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str]:
-    """Return the arguments that make the default port refuse the control, unless it serves the user's cluster.
+    """Return extra arguments that prevent a control from running on the wrong cluster when it goes to the default port.
 
-    Raises ValueError if the control deletes data and its cluster is in doubt.
+    If the environment names the bootstrap servers, the result has their `cluster_id`, and the control port of any other
+    cluster refuses the request. Raises ValueError if the control deletes data and it is unclear which cluster is meant.
     """
     deletes, servers = CONTROLS[name].deletes, os.environ.get(SERVER_VARIABLE)
     way_out = f"{name} deletes data, so name its control port with --url"

@@ -39,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _available_lines(source: int) -> Iterator[list[bytes]]:
-    """Read a file descriptor, and yield the complete lines that each read returns as a list."""
+    """Read from a file descriptor. After each read, yield a list of the lines that are now complete."""
     rest = b""
     while data := os.read(source, 1 << 20):
         *lines, rest = (rest + data).split(b"\n")

@@ -70,7 +70,10 @@ class _Parser(argparse.ArgumentParser):
 
 
 def parser(only: str | None = None) -> argparse.ArgumentParser:
-    """Build the argument parser. Only the command `only` gets its arguments, so that no other command is imported."""
+    """Build the argument parser.
+
+    `only` names the one command whose arguments are added, so that the modules of other commands are not imported.
+    """
     tools = list(TOOLS)
     top = _Parser(
         prog="klamm",
@@ -91,7 +94,11 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
 
 
 def add_subcommands(of: argparse.ArgumentParser, package: str, helps: Mapping[str, str]) -> None:
-    """Add a subcommand for each module of `package` in `helps`. Parsing sets `args.run_subcommand` to its `run`."""
+    """Add a subcommand for each entry of `helps`, which maps the subcommand's name to its help text.
+
+    Each subcommand is a module of `package`. Parsing sets `args.run_subcommand` to the `run` function of the chosen
+    module.
+    """
     commands = of.add_subparsers(metavar="COMMAND", required=True)
     for name, line in helps.items():
         module = importlib.import_module(f"{package}.{name.replace('-', '_')}")

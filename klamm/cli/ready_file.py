@@ -78,7 +78,11 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
 
 
 def _output_to(path: str) -> int | None:
-    """Return 1 or 2 if stdout or stderr is redirected to `path`, else None. Replacing that file would lose the log."""
+    """Return the file descriptor (1 or 2) of stdout or stderr if that stream is redirected to `path`, and otherwise
+    None.
+
+    Such a file must not be replaced, because the log would be lost.
+    """
     for descriptor in (1, 2):
         try:
             if os.path.samestat(os.fstat(descriptor), os.stat(path)):

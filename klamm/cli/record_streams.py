@@ -48,8 +48,8 @@ def produce_lines(
 ) -> Iterator[Appended]:
     """Produce the record that `parse(line, number)` returns for each line, and yield the results.
 
-    If `parse` raises ValueError, the earlier lines are produced before it is re-raised. A failed record raises
-    KafkaError.
+    If `parse` raises ValueError, the earlier lines are produced first, and then the error is re-raised. Raises
+    KafkaError if a record cannot be produced.
     """
     number = 0
     for part in lines:
@@ -101,7 +101,9 @@ class RecordPrinter:
         return 128 + self._signal if self._signal else 0
 
     def _interrupt(self, number: int, _frame: object) -> None:
-        """Handle a stop signal. The first one lets a running write finish, so that its records are committed."""
+        """Handle a stop signal. The first signal lets a running write finish, so that the written records are
+        committed.
+        """
         is_deferred, self._signal = self._is_writing and not self._signal, number
         if not is_deferred:
             raise KeyboardInterrupt

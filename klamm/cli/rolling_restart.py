@@ -97,7 +97,10 @@ class RollingRestart:
 
     @property
     def state(self) -> dict[str, Any]:
-        """The progress, for the state file. `number` counts finished restarts, and `node` is being restarted now."""
+        """The progress of the rolling restart, for the state file.
+
+        `number` counts the finished rolling restarts. `node` is the id of the node that is being restarted now.
+        """
         return {
             "number": self._number,
             "node": None if self._current is None else self._current.plan.node_id,

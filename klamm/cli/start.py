@@ -50,7 +50,7 @@ _SERVICE_HELP: Final = {
 }
 _STOP_ON_CLOSE: Final = "--stop-on-stdin-close"
 _PROGRESS_FROM: Final = 200
-"""The number of logs from which loading shows a progress line."""
+"""The minimum number of logs for which a progress line is shown while the logs are loaded."""
 
 
 def add_config_arguments(parser: argparse.ArgumentParser) -> None:
@@ -303,7 +303,7 @@ async def _run_cluster(args: argparse.Namespace, spec: ClusterSpec) -> int:
 
 
 def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any], *, is_first: bool) -> None:
-    """Write the ready file, and the first time also print how clients connect."""
+    """Write the ready file. If `is_first` is set, also print how clients connect to a secured cluster."""
     if runner.preset is not None and is_first:
         text = describe_clients(runner.preset, ready["bootstrap_servers"], runner.plan.spec)
         print(text, file=sys.stderr if args.ready_file == "-" else sys.stdout, flush=True)

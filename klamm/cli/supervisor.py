@@ -31,7 +31,7 @@ from klamm.system import processes
 RESTART_DELAY_S: Final = 0.5
 RESTART_DELAY_MAX_S: Final = 30.0
 SHORT_RUN_S: Final = 10.0
-"""If a node dies after running for less than this, the delay before its next restart doubles."""
+"""The minimum duration of a healthy run. If a node dies sooner, the delay before its next restart doubles."""
 
 
 class Supervisor:
@@ -51,7 +51,9 @@ class Supervisor:
         self.nodes = [NodeProcess(node, self._write, log_format, log_level) for node in plan.nodes]
         self.runner = Runner(plan, self.nodes)
         self._restarting: dict[NodeProcess, asyncio.Future[bool]] = {}
-        """The node that a rolling restart has stopped, with a future for whether it comes back."""
+        """The node that a rolling restart has stopped, mapped to a future that tells whether the node has started
+        again.
+        """
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()

@@ -23,7 +23,7 @@ OPERATIONS: Final = (
     "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE", "CREATE_TOKENS", "DESCRIBE_TOKENS", "TWO_PHASE_COMMIT",
 )  # fmt: skip
 PERMISSIONS: Final = ("UNKNOWN", ANY, "DENY", "ALLOW")
-"""In these four tuples, a name's index is its protocol code."""
+"""The ACL permission types. As in the three tuples above, a name's index is its protocol code."""
 _ACLS_PER_STEP: Final = 500
 
 

@@ -40,13 +40,16 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _TIMEOUT_MIN_S: Final = 0.1
-"""A socket with a timeout of 0 would not wait at all."""
+"""The minimum socket timeout. A socket with a timeout of 0 would not wait at all."""
 _LOOKUP_AGE_S: Final = 5.0
 """How long partition leaders are cached. After that, a new lookup discovers added partitions."""
 _FIND_ONE_KEY: Final = 3
-"""The last version of FindCoordinator for a single group."""
+"""The last FindCoordinator version that looks up a single group instead of a list."""
 _NAMES_SOFTWARE: Final = 3
-"""The first ApiVersions version with features. It is fixed because Kafka allows no second request before a login."""
+"""The ApiVersions version that `probe` sends: the first one whose response lists features.
+
+The version is not negotiated, because Kafka allows no second ApiVersions request before the client logs in.
+"""
 
 
 class BlockingClock(Protocol):
@@ -288,7 +291,10 @@ class Client:
             raise ConnectionFailed(errors.BROKER_NOT_AVAILABLE, message) from None
 
     def _any_connection(self) -> tuple[str, WireClient]:
-        """Return the connection to the last used broker, or else to the first one that responds."""
+        """Return a connection to the last used broker.
+
+        If that fails, connect to the first other broker that responds.
+        """
         failures: dict[str, Exception] = {}
         for address in dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])):
             try:
@@ -323,7 +329,10 @@ class Client:
 
 
 def _is_refusal(error: Exception) -> bool:
-    """Return whether SASL or TLS failed. This avoids importing `ssl`, which only TLS clients load."""
+    """Return whether the error is a SASL or TLS failure.
+
+    The check does not import `ssl`, which only TLS clients load.
+    """
     return isinstance(error, KafkaError) or type(error).__module__ == "ssl"
 
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RESPONSE_SIZE_MAX: Final = 1 << 30
-"""No Kafka node sends a larger response, because fetch requests limit the response size."""
+"""The maximum size of a response. No Kafka node sends a larger one, because fetch requests limit the response size."""
 _API_VERSIONS_VERSION: Final = 4
 _SIZE: Final = struct.Struct(">i")
 _LOGIN_AFTER: Final = 0.85

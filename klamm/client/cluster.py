@@ -195,7 +195,10 @@ def describe_quorum() -> Operation[Quorum]:
 
 
 def _quorum_replica(row: ReplicaState, leader: ReplicaState | None) -> QuorumReplica:
-    """Convert a DescribeQuorum row. Ages are relative to the leader's row, whose timestamps are the current time."""
+    """Convert a replica's entry in a DescribeQuorum response.
+
+    Ages are computed from the timestamps in the leader's entry, which are the leader's current time.
+    """
 
     def ago(then_ms: int, now_ms: int) -> int | None:
         return max(now_ms - then_ms, 0) if then_ms >= 0 and now_ms >= 0 else None

@@ -26,22 +26,27 @@ from klamm.kproto.request import TopicPartition
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000
-"""Shorter than the request timeout, because a JoinGroup response can take this long."""
+"""The rebalance timeout for JoinGroup.
+
+It is shorter than the request timeout, because the response can take this long.
+"""
 _HEARTBEAT_MS: Final = 3000
-"""Also the interval for committing offsets and checking for new partitions."""
+"""The heartbeat interval. Offsets are committed, and new partitions are looked up, at the same interval."""
 _RANGE: Final = "range"
 _VERSION: Final = struct.pack(">h", 0)
 """The version prefix of serialized subscriptions and assignments."""
 _LEAVE_ONE_MEMBER: Final = 2
-"""The last version of LeaveGroup for a single member."""
+"""The last LeaveGroup version that names a single member instead of a list."""
 _REJOIN: Final = frozenset({errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID})
 
 
 class Consumer:
-    """Consumes topics. Call `poll` in a loop, `mark_processed` after handling its records, and `close` at the end.
+    """Consumes topics. Call `poll` in a loop, `mark_processed` after handling the polled records, and `close` at the
+    end.
 
-    `start` is the initial position in partitions without a committed offset. `indexes` selects partitions, and cannot
-    be combined with a group. With `has_end`, reading stops at the log end offsets from the time of assignment.
+    - `start` is the initial position in partitions without a committed offset.
+    - `indexes` selects partitions, and cannot be combined with a group.
+    - With `has_end`, reading stops at the end offsets that the partitions had when they were assigned.
     """
 
     def __init__(
@@ -191,7 +196,10 @@ class Consumer:
 
 
 def _unless_id_is_given(joined: Any) -> list[Any]:
-    """Return the response parts to check for errors. MEMBER_ID_REQUIRED is no failure: it carries the member id."""
+    """Return the parts of a JoinGroup response to check for errors.
+
+    MEMBER_ID_REQUIRED does not count as an error, because that response only assigns the member id.
+    """
     return [] if joined.error_code == errors.MEMBER_ID_REQUIRED else [joined]
 
 

@@ -33,7 +33,7 @@ HAS_MEMBERS: Final = frozenset(
 """The errors with which a coordinator rejects changes to a group that has active members."""
 _FETCH_ONE_GROUP: Final = 7
 _COMMIT_BY_NAME: Final = 9
-"""The last version of OffsetFetch for a single group, and the last of OffsetCommit with topic names instead of ids."""
+"""The newest OffsetCommit version that identifies topics by name instead of by id."""
 _ROWS_PER_STEP: Final = 250
 
 
@@ -81,7 +81,8 @@ class Committed(NamedTuple):
 class PartitionLag(NamedTuple):
     """A group's progress in one partition.
 
-    `committed` and `member` are None if there is none. `start` and `end` are None if the log offsets cannot be read.
+    `committed` is None if the group has no committed offset, and `member` is None if no member is assigned. `start` and
+    `end` are None if the log offsets cannot be read.
     """
 
     partition: TopicPartition
@@ -223,7 +224,7 @@ def group_lag(group: Group) -> Operation[list[PartitionLag]]:
 def commit_offsets(
     group_id: str, offsets: Mapping[TopicPartition, int], member_id: str = "", generation: int = -1
 ) -> Operation[None]:
-    """Commit offsets as a member or, without `member_id`, for an empty or nonexistent group."""
+    """Commit offsets as the member `member_id`. Without a `member_id`, the group must be empty or not exist yet."""
     topic = OffsetCommitRequest.OffsetCommitRequestTopic
     row = topic.OffsetCommitRequestPartition
     rows = {one: row(partition_index=one[1], committed_offset=offsets[one], committed_metadata="") for one in offsets}

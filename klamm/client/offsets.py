@@ -45,9 +45,9 @@ def list_offsets(
 ) -> Operation[dict[TopicPartition, Offset]]:
     """Return each partition's first offset at or after `timestamp`, which can also be a special value such as LATEST.
 
-    With `is_committed`, only offsets before the first open transaction count. With `is_partial`, unreadable partitions
-    are omitted and offline ones are not retried. With `is_replicated=False`, offsets above the high watermark count
-    too.
+    - With `is_committed`, only offsets before the first open transaction count.
+    - With `is_partial`, unreadable partitions are omitted, and offline partitions are not retried.
+    - With `is_replicated=False`, offsets above the high watermark count too.
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
     plan = ForLeaders(

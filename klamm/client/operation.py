@@ -1,4 +1,7 @@
-"""The values that an operation yields to its driver. The package docstring lists the result of each."""
+"""The values that an operation yields to its driver.
+
+The package docstring lists what the driver returns for each value.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,11 @@ _PAUSE_FIRST_MS, _PAUSE_MAX_MS = 2.0, 100.0
 class Send(NamedTuple):
     """Asks the driver to send a request, in the newest version that both sides support, but at most `newest`.
 
-    The driver raises UNSUPPORTED_VERSION if there is no such version or it lacks a field that is set, and
-    BROKER_NOT_AVAILABLE if the request was certainly not sent. Other failures are NETWORK_EXCEPTION or
-    REQUEST_TIMED_OUT.
+    The driver raises KafkaError with one of these codes:
+
+    - UNSUPPORTED_VERSION if there is no such version, or if the request sets a field that the version lacks.
+    - BROKER_NOT_AVAILABLE if the request was certainly not sent.
+    - NETWORK_EXCEPTION or REQUEST_TIMED_OUT for other failures.
     """
 
     destination: int
@@ -52,8 +57,8 @@ class TopicLeaders(NamedTuple):
 class FindCoordinator(NamedTuple):
     """Asks for the id of a group's coordinator.
 
-    Unless `is_creating` is set, a driver that knows that there are no groups yet may raise GROUP_ID_NOT_FOUND instead
-    of creating `__consumer_offsets`.
+    If no group exists yet, the lookup would create `__consumer_offsets`. A driver may avoid that and raise
+    GROUP_ID_NOT_FOUND instead, unless `is_creating` is set.
     """
 
     group_id: str

@@ -22,7 +22,11 @@ _BY_NAME: Final = 12
 """The last Produce version with topic names instead of ids."""
 _BATCH_BYTES: Final = 256 * 1024
 _BATCH_RECORDS: Final = 500
-"""These limits keep a batch small enough to encode in one event loop step, unless a single record is larger."""
+"""The maximum number of records in a batch.
+
+Together with `_BATCH_BYTES`, it keeps a batch small enough to encode in one event loop step. A single record may exceed
+`_BATCH_BYTES`.
+"""
 _REQUEST_BYTES: Final = 4 * 1024 * 1024
 _RECORD_BYTES, _HEADER_BYTES = 20, 50
 """The estimated overhead of a record and of a header."""
@@ -34,8 +38,9 @@ _FORGOTTEN: Final = frozenset({errors.UNKNOWN_PRODUCER_ID, errors.OUT_OF_ORDER_S
 
 
 class NewRecord(NamedTuple):
-    """A record to produce. If `partition` is None, the key selects it. If `timestamp_ms` is None, it is the current
-    time.
+    """A record to produce.
+
+    If `partition` is None, the key selects the partition. If `timestamp_ms` is None, the record gets the current time.
     """
 
     partition: int | None
@@ -78,8 +83,9 @@ class _Batch:
 class Producer:
     """Produces to one topic, with at most one batch per partition in flight to preserve the order.
 
-    Like Kafka's sticky partitioner, each `produce` call sends all records without a key or partition to one partition,
-    and the next call uses the next partition. `first_partition`, modulo the partition count, is the first one.
+    Records without a key or partition are placed as by Kafka's sticky partitioner: one `produce` call sends them all to
+    the same partition, and the next call uses the next partition. The first call uses `first_partition` modulo the
+    partition count.
     """
 
     def __init__(self, topic: str, first_partition: int, *, acks: int = -1, compression: int = 0) -> None:
@@ -170,7 +176,7 @@ class Producer:
         return queues
 
     def _append(self, batches: dict[TopicPartition, _Batch]) -> Operation[dict[TopicPartition, Any]]:
-        """Send one batch to each partition, and return each partition's response row or error."""
+        """Send one batch to each partition, and return each partition's response entry or KafkaError."""
         is_idempotent = self._producer_id >= 0
         encoded = {}
         for partition, batch in batches.items():

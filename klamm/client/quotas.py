@@ -24,8 +24,8 @@ def list_quotas(
 ) -> Operation[list[tuple[Entity, dict[str, float]]]]:
     """Return the matching entities and their quotas, sorted.
 
-    An entity matches if it has all components of `entity`, and any name for each type in `any_of`. With `is_strict`, it
-    must have no other components.
+    An entity matches if it has all components of `entity`, plus a component of each type in `any_of`, whatever its
+    name. With `is_strict`, it must have no other components.
     """
     component = DescribeClientQuotasRequest.ComponentData
     rows = [

@@ -28,11 +28,14 @@ _BY_NAME: Final = 12
 """The last Fetch version with topic names instead of ids."""
 _FETCH_BYTES: Final = 1024 * 1024
 _SMALL_BYTES: Final = 1024 * 1024
-"""Batches that decompress to more than this are decompressed outside the event loop."""
+"""The maximum decompressed size of a batch that is decompressed in the event loop. Larger batches are offloaded."""
 _BATCH_BYTES_MAX: Final = 256 * 1024 * 1024
 _STEP_BYTES: Final = 32768
 _RECORD_BYTES: Final = 650
-"""The fixed cost of a record, in bytes. It limits a step to about 50 records."""
+"""The number of bytes that `RecordPace` adds to each record's size.
+
+It limits an event loop step to about 50 records.
+"""
 
 
 class RecordPace:
@@ -137,10 +140,11 @@ class Consumed(NamedTuple):
 
 
 class Reader:
-    """Reads partitions from `positions` up to `ends`, or indefinitely if that is None. Control records are skipped.
+    """Reads partitions from `positions` up to `ends`, or indefinitely if `ends` is None. Control records are skipped.
 
-    `positions` always has the next offset after what `read` has returned. With `is_committed`, aborted records are
-    skipped and open transactions are waited for. `reset` (EARLIEST or LATEST) applies when a position is out of range.
+    - `positions` is updated to the offset after the last record that `read` has returned.
+    - With `is_committed`, the reader skips aborted records and waits for open transactions.
+    - `reset` (EARLIEST or LATEST) applies when a position is out of range.
     """
 
     def __init__(
@@ -155,7 +159,9 @@ class Reader:
         self._ends = ends
         self._is_committed, self._reset = is_committed, reset
         self._unfinished = dict.fromkeys(one for one in positions if ends is None or positions[one] < ends[one])
-        """The partitions left to read, in fetch order. Those that returned records move to the end, so none is starved.
+        """The partitions left to read, in fetch order.
+
+        A partition that returns records moves to the end, so that no partition is starved.
         """
         self._topic_ids: dict[str, bytes] = {}
         self._batches: deque[tuple[TopicPartition, Iterator[tuple[Batch, str | None]]]] = deque()

@@ -56,8 +56,9 @@ _PARTITIONS_PER_STEP: Final = 250
 
 
 class NoSuchPartition(KafkaError):
-    """A topic or partition is not in the metadata. Unlike the same error code from a former leader, this is not
-    retried.
+    """A topic or partition is not in the metadata.
+
+    This error is not retried. A former leader responds with the same error code, and that error is retried.
     """
 
     def __init__(self, topic: str, index: int | None = None) -> None:
@@ -68,8 +69,9 @@ class NoSuchPartition(KafkaError):
 class ForLeaders(NamedTuple):
     """Describes how to split a request by partition leader.
 
-    `row` builds one partition's entry, `request` builds a request from the entries by topic, and `results` yields a
-    response's (partition, entry) pairs.
+    - `row` builds the request entry of one partition.
+    - `request` builds a request from these entries, grouped by topic.
+    - `results` yields the (partition, entry) pairs of a response.
     """
 
     row: Callable[[TopicPartition], Any]

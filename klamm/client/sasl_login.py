@@ -24,7 +24,10 @@ Ask = Callable[["Message", int], Awaitable[Any]]
 PLAIN: Final = "PLAIN"
 SCRAM_HASHES: Final = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 _ITERATIONS_MIN, _ITERATIONS_MAX = 4096, 1_000_000
-"""With fewer iterations, a malicious server could crack the password; with more, it could stall the client."""
+"""The range of SCRAM iteration counts that the client accepts from a server.
+
+With fewer iterations, a malicious server could crack the password. With more, it could stall the client.
+"""
 _HANDSHAKE_VERSION, _AUTHENTICATE_VERSION = 1, 2
 
 

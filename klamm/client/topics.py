@@ -188,9 +188,10 @@ def create_topic(
     validate_only: bool = False,
     timeout_ms: int = TIMEOUT_MS,
 ) -> Operation[tuple[int, int]]:
-    """Create a topic. -1 selects the broker's default, and `assignments` has (partition, replicas) pairs.
+    """Create a topic, and return its partition count and replication factor.
 
-    Returns the partition count and replication factor, which brokers before Kafka 2.4 report as -1.
+    Pass -1 for either number to use the broker's default. `assignments` has (partition, replicas) pairs. Brokers before
+    Kafka 2.4 report both numbers as -1.
     """
     topic = CreateTopicsRequest.CreatableTopic
     row = topic(
@@ -228,9 +229,10 @@ def delete_topics(names: Iterable[str], *, if_exists: bool = False, timeout_ms: 
 
 
 def await_topics(names: Sequence[str], *, partitions: int = 1) -> Operation[bool]:
-    """Wait until each topic has at least `partitions` partitions, all with leaders, or is gone if that is 0.
+    """Wait until each topic has at least `partitions` partitions, all with leaders.
 
-    This is needed because metadata changes reach the brokers asynchronously. Returns False on the driver's timeout.
+    With `partitions=0`, wait until the topics are deleted instead. Waiting is needed because metadata changes reach the
+    brokers asynchronously. Returns False if the driver's timeout expires.
     """
     backoff = Backoff()
     while True:

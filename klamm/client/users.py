@@ -41,7 +41,10 @@ class Token(NamedTuple):
 
 
 def list_users(names: Iterable[str] = ()) -> Operation[dict[str, dict[str, int]]]:
-    """Return the iteration count by user and mechanism, for the named users that exist, or for all users."""
+    """Return the SCRAM iteration counts by user and mechanism.
+
+    If `names` is empty, all users are listed. Names of unknown users are skipped.
+    """
     rows = [DescribeUserScramCredentialsRequest.UserName(name=name) for name in dict.fromkeys(names)]
     response = yield Send(ANY_BROKER, DescribeUserScramCredentialsRequest(users=rows or None))
     results = [result for result in response.results if result.error_code != errors.RESOURCE_NOT_FOUND]
@@ -76,7 +79,10 @@ def _alter(request: Message) -> Operation[None]:
 
 
 def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -> Operation[Token]:
-    """Create a delegation token. The owner defaults to this client's user, and -1 selects the broker's lifetime."""
+    """Create a delegation token.
+
+    The owner defaults to this client's user. If `max_lifetime_ms` is -1, the broker's maximum lifetime applies.
+    """
     rows = [CreateDelegationTokenRequest.CreatableRenewers(**_principal(name)) for name in renewers]
     request = CreateDelegationTokenRequest(renewers=rows, max_lifetime_ms=max_lifetime_ms)
     if owner is not None:
@@ -87,7 +93,7 @@ def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -
 
 
 def list_tokens(owners: Iterable[str]) -> Operation[list[Token]]:
-    """Return the tokens of the given owners or, if there are none, all tokens that this client may see."""
+    """Return the tokens of the given owners. If `owners` is empty, return all tokens that this client may see."""
     rows = [DescribeDelegationTokenRequest.DescribeDelegationTokenOwner(**_principal(name)) for name in owners]
     return [
         _token(row, list(map(_name, row.renewers)), (row.issue_timestamp, row.expiry_timestamp, row.max_timestamp))

@@ -37,8 +37,9 @@ _CLUSTER_NAME: Final = "kafka-cluster"
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """List the ACLs whose principal and resource name contain the search strings, plus wildcard and prefix ACLs that
-    match.
+    """List the ACLs whose principal and resource name contain the search strings.
+
+    Wildcard and prefix ACLs that apply to the search strings are listed too.
     """
     principal, name = parameters.text("principal", ""), parameters.text("name", "")
     resource_type = _name(parameters, "resource_type") if parameters.get("resource_type") else acls.ANY

@@ -25,7 +25,7 @@ Assigned = dict[str, list[int]]
 
 ROWS_MAX: Final = 500
 _TIMED_MAX: Final = 100
-"""The maximum number of partitions for which the time lag is computed. Each one costs a fetch."""
+"""The maximum number of partitions for which the time lag is computed. Each partition costs a fetch."""
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:

@@ -36,13 +36,17 @@ def for_registry(request: Request) -> Request | None:
 class Guard:
     """HTTP middleware that protects against cross-site requests and DNS rebinding.
 
-    A page on another site can send requests to this machine, even under its own host name if that resolves to this
-    machine. So the Host header must be an IP address, `localhost` or a host in `sites`, and the origin must be the
-    console itself or one of `sites`.
+    A page on another site can send requests to this machine. It can even use its own host name, if that name resolves
+    to this machine. So the Host header must be an IP address, `localhost` or a host in `sites`, and the origin must be
+    the console itself or one of `sites`.
     """
 
     def __init__(self, sites: Sites, *, is_remote: bool, machine: str = "") -> None:
-        """If `is_remote` is set, other machines are served too, and may use `machine` (this machine's name) as Host."""
+        """Create the guard.
+
+        If `is_remote` is set, requests from other machines are served too. Their Host header may be `machine`, which is
+        this machine's name.
+        """
         self._sites, self._is_remote = sites, is_remote
         self._machine = machine.lower() if is_remote and machine else None
 

@@ -1,7 +1,7 @@
 """Event streams that a page reads by polling, instead of holding a connection open.
 
-A browser opens at most six connections to a server, across all its windows. If each live view held one, a few windows
-would block all other requests.
+A browser opens at most six connections to a server, across all its windows. If each live view held a connection, a few
+windows would block all other requests.
 """
 
 from __future__ import annotations
@@ -22,9 +22,12 @@ Json = dict[str, Any]
 
 OPEN_MAX: Final = 100
 IDLE_MS: Final = 90_000
-"""A stream is closed if it is not polled for this long. Browsers run a hidden page's timers only once a minute."""
+"""The time after which a stream that is not polled is closed.
+
+It is longer than a minute, because browsers run a hidden page's timers only once a minute.
+"""
 BUFFERED_BYTES: Final = 512 * 1024
-"""A stream pauses while this many bytes are buffered. This is also the approximate size limit of a response."""
+"""The number of buffered bytes at which a stream pauses. This is also the approximate size limit of a response."""
 
 
 class _Poll:

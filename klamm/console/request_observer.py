@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 _SOURCES_MAX: Final = 5000
 _PRODUCES_PER_TURN: Final = 100
-"""The maximum number of Produce requests to observe per `_TURN_MS`. The rest stay on the fast path."""
+"""The maximum number of Produce requests to observe per `_TURN_MS`.
+
+Further requests stay on the fast path, unobserved.
+"""
 _TURN_MS: Final = 200.0
 
 
@@ -50,7 +53,10 @@ class RequestObserver:
         return self._sources.get((topic, index, base_offset))
 
     def waiting(self, connection: Connection) -> list[Call]:
-        """Return a connection's pending requests, oldest first. Requests from before the observation are missing."""
+        """Return a connection's pending requests, oldest first.
+
+        Requests that arrived before observing began are not included.
+        """
         return list(self._waiting.get(connection, ()))
 
     def wants(self, context: RequestContext) -> bool:

@@ -28,7 +28,7 @@ Json = dict[str, Any]
 
 ROWS_MAX: Final = 1000
 _FRESH_MS: Final = 800.0
-"""Pages that are open at the same time share a snapshot."""
+"""How long a snapshot of the topics is reused, so that pages that are open at the same time share it."""
 _RATE_MS: Final = 5000.0
 """The time window over which rates are computed."""
 _PER_STEP: Final = 200

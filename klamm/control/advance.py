@@ -1,7 +1,8 @@
 """The `advance` control: makes all existing state older, while the clocks keep running normally.
 
-No clock moves, and nothing is written. Timers of groups and share locks are rescheduled to fire earlier. For stored
-timestamps, each broker gets a table of the advances (`LogAges`), and gets it again after a restart.
+No clock moves, and nothing is written. Timers of groups and share locks are rescheduled to fire earlier. Stored
+timestamps stay as they are: each broker computes their age with a table of all `advance` calls (`LogAges`), which it
+gets again after a restart.
 
 One deadline can start another: for example, a group's offsets begin to expire when its last session times out. So the
 duration is added in steps, from one deadline to the next, and the brokers run their periodic tasks after each step.
@@ -35,14 +36,17 @@ if TYPE_CHECKING:
 
 _STEP_MIN_MS: Final = 100
 _STEP_MIN_SHARE: Final = 0.05
-"""The minimum step, as a fraction of the time added so far. It merges close deadlines, which limits the step count."""
+"""The minimum size of a step, as a fraction of the time added so far.
+
+Deadlines that are close together then share a step, which limits the number of steps.
+"""
 
 _Transaction = tuple[str, int]
 """A transactional id, and the start time of its transaction."""
 
 
 class ClusterAges:
-    """Holds the table of all advances of a cluster."""
+    """Holds the cluster's `LogAges`, the table of all `advance` calls so far."""
 
     ages = LogAges()
 

@@ -45,7 +45,7 @@ def checked_arguments(
 ) -> dict[str, Any]:
     """Return the converted arguments for a control's implementation, including the defaults. Raises ControlError.
 
-    A control with a `**` parameter gets its optional arguments as they were given, and checks them itself.
+    If the control has a `**` parameter, its optional arguments are not converted, and the control checks them itself.
     """
     named = {each.name: each for each in parameters if each.kind is not each.VAR_KEYWORD}
     if len(named) < len(parameters):
@@ -119,7 +119,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "FaultHandle | int": _whole_number,
     "results.SnapshotId | int": _snapshot_id,
 }
-"""The converter for each annotation that a declaration may use. It gets the argument's name and value."""
+"""The converter for each annotation that a declaration may use. A converter gets the argument's name and value."""
 
 
 def _refused(name: str, expected: str, value: object) -> ControlError:

@@ -26,7 +26,7 @@ _PARTS: Final[Mapping[KeptKind, tuple[str, ...]]] = {
     "quotas": ("client_quotas",),
     "settings": ("configs",),
 }
-"""The `MetadataImage` fields that belong to each kind."""
+"""The `MetadataImage` fields that belong to each kind of metadata that a reset can keep."""
 _RECORDS_PER_BATCH = 1000
 
 

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 P = ParamSpec("P")
 InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], R]"
-"""A function to run inside a node. If it waits or does long work in steps, it is a generator and R is a `Work`."""
+"""The type of a function that runs inside a node.
+
+A function that waits, or that does long work in steps, is a generator. Its return type R is then a `Work`.
+"""
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
@@ -91,7 +94,7 @@ class ControlledCluster:
         """Called when fault rules are installed, so that a restarting broker waits for them before it serves clients.
         """
         self.holds_restarted = False
-        """Whether a restarted broker holds client requests until the `repeated` functions have run."""
+        """Whether a restarted broker pauses client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
         self._singletons: dict[Callable[[], Any], Any] = {}
@@ -254,7 +257,8 @@ class ControlCall:
     async def uninterrupted(self, work: Coroutine[Any, Any, R]) -> R:
         """Run steps that must not stop half way, such as those between killing the nodes and starting them again.
 
-        They get `_FINISH_MS` beyond the control's timeout. A cancellation takes effect when they are done.
+        The steps may exceed the control's timeout by `_FINISH_MS`. A cancellation takes effect only after they are
+        done.
         """
         deadline_ms, now_ms = self._deadline_ms, self.cluster.clock.monotonic_ms()
         self._deadline_ms = max(deadline_ms, now_ms) + _FINISH_MS
@@ -281,7 +285,8 @@ class ControlCall:
     async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
         """Raise ControlError if the cluster has a broker that was started elsewhere, such as in another container.
 
-        A control that deletes data passes `includes_stopped`: a broker that is down still owns its partitions.
+        With `includes_stopped`, such a broker counts even while it is down. Controls that delete data need that,
+        because a stopped broker still owns its partitions.
         """
         registered = await self.run_on_any_broker(_registered_brokers)
         for node_id in sorted(registered.keys() - self.cluster.nodes.keys()):
@@ -297,7 +302,7 @@ class ControlCall:
 
 
 def admit_clients(context: NodeContext) -> Work[None]:
-    """Release the client requests that a broker has held since its startup."""
+    """Resume the client requests that a broker has paused since its startup."""
     from klamm.server.network.injected_fault import faults_of
 
     faults_of(context.broker).admit_clients("")

@@ -1,7 +1,9 @@
-"""Records facts from consumers' requests that the group coordinator does not keep, but that `wait` needs.
+"""Records facts from consumers' requests that `wait` needs, but that the group coordinator does not keep.
 
-A group forgets the subscription of a member that has left, although the application may only be restarting. And a Fetch
-request does not name its group, but a FindCoordinator request on the same connection does.
+- Former subscriptions. A group forgets the subscription of a member that has left, although the application may only be
+  restarting.
+- The group of each connection. A Fetch request does not name its group, but a FindCoordinator request on the same
+  connection does.
 """
 
 from __future__ import annotations
@@ -29,7 +31,10 @@ NOTED_APIS: Final = frozenset(
     {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
 )
 _KEPT_MAX: Final = 10_000
-"""The maximum number of groups, of topics per group, and of connections. Beyond it, the oldest entry is dropped."""
+"""The maximum number of entries in each table: groups, topics per group, and connections.
+
+When a table is full, its oldest entry is dropped.
+"""
 
 
 class ConsumerNotes:
@@ -95,7 +100,7 @@ class ConsumerObserver:
 
 
 async def watch_consumers(call: ControlCall) -> None:
-    """Start taking notes in all brokers. A reset clears the subscriptions."""
+    """Start recording `ConsumerNotes` in all brokers. A reset clears the recorded subscriptions."""
     call.cluster.on_reset["subscriptions"] = _forget
     await call.cluster.repeat("consumers", _observe_consumers)
 

@@ -31,7 +31,9 @@ Duration: TypeAlias = "float | str | timedelta"
 Settings: TypeAlias = Mapping[str, str | int | float | bool]
 """Kafka settings by name, such as `{"retention.ms": 1000}`."""
 KeptKind: TypeAlias = Literal["users", "acls", "quotas", "settings"]
-"""The kinds of metadata that a reset can keep. "users" includes delegation tokens, and "settings" feature levels."""
+"""The kinds of metadata that a reset can keep. "users" includes delegation tokens. "settings" includes
+feature levels.
+"""
 Keep: TypeAlias = Collection[KeptKind] | Literal["all"]
 NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart"]
 FaultAction: TypeAlias = Literal[

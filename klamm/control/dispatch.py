@@ -41,7 +41,8 @@ def describe(name: str) -> dict[str, Any]:
 async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control, and return its result. An argument that is None gets its default. Raises ControlError.
 
-    Every control takes `timeout`, and `cluster_id`, with which it refuses to run on another cluster.
+    Every control takes `timeout` and `cluster_id`. If `cluster_id` is given and is not this cluster's id, the control
+    is refused.
     """
     function = cluster.offered(name, function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}

@@ -46,8 +46,9 @@ class PartitionReader(NamedTuple):
 class RuleMisses(NamedTuple):
     """What one broker knows about a fault rule, besides its hits.
 
-    `underway` counts the hits whose request is still being handled. `near_misses` describes requests of the rule's APIs
-    that it did not match, and `others` describes requests of other APIs.
+    - `underway` counts the hits whose request is still being handled.
+    - `near_misses` describes requests that have one of the rule's APIs, but did not match the rule.
+    - `others` describes requests of other APIs.
     """
 
     rule_id: int

@@ -8,9 +8,9 @@ BAD_ARGUMENT: Final = 400
 NOT_FOUND: Final = 404
 TIMED_OUT: Final = 408
 CONFLICT: Final = 409
-"""The cluster's current state or configuration does not allow the control."""
+"""The HTTP status for a control that the cluster's current state or configuration does not allow."""
 NOT_OFFERED: Final = 501
-"""The cluster's engine is Apache Kafka, which does not support the control."""
+"""The HTTP status for a control that the cluster's engine, Apache Kafka, does not support."""
 
 
 class ClusterError(RuntimeError):

@@ -1,8 +1,8 @@
 """The `fault` and `clear` controls, and the wait for a fault rule's hits.
 
 The `FaultLedger` in the controlling process owns the rules and their counters. Brokers in the same process share its
-`Rule` objects. A broker in a child process has copies, and sends each matching request to the ledger to be counted,
-through a long poll. So `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
+`Rule` objects. A broker in a child process has only copies, so the ledger long-polls it for matching requests and
+counts them. As a result, `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
 """
 
 from __future__ import annotations
@@ -174,7 +174,10 @@ class FaultLedger:
                     self._start_counting(cluster, node)
 
     def _start_counting(self, cluster: ControlledCluster, node: ControlledNode) -> None:
-        """Start the task that counts a broker's hits. It is restarted after a failure, because requests wait for it."""
+        """Start the task that counts a broker's hits.
+
+        The task is restarted if it fails, because matching requests wait until it has counted them.
+        """
         restart = partial(self._start_counting, cluster, node)
         self._counting[node.serving.node_id] = spawn(
             self._count_for(cluster, node),
@@ -200,7 +203,10 @@ class FaultLedger:
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
     async def collect_misses(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
-        """Collect the requests that missed these rules, for `describe`. Return the number of hits still in progress."""
+        """Collect the requests that did not match these rules, for `describe`.
+
+        Return the number of hits still in progress.
+        """
         underway = 0
         for rows in await cluster.run_on_running_brokers(_rule_misses, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
@@ -219,7 +225,8 @@ class FaultLedger:
     def describe(self, rule: Rule) -> results.RuleState:
         """Describe a rule and its hits.
 
-        `saw` lists requests that the rule did not match, preferably of its own APIs.
+        The field `saw` lists requests that the rule did not match. Requests of other APIs are listed only if there are
+        none of the rule's own APIs.
         """
         near_misses, others = self._misses.get(rule.id, ({}, {}))
         saw = list(near_misses or others)[:_SHOWN_MAX]

@@ -24,15 +24,19 @@ if TYPE_CHECKING:
 
 
 class FetchTracker:
-    """A request `Observer` that records fetches by client id and connection, because a Fetch does not name
-    its group.
+    """A request `Observer` that records fetches.
+
+    They are recorded by client id and connection, because a Fetch request does not name its group.
     """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.waits: set[int] = set()
         self._pending: dict[Call, int] = {}
-        """The fetches in progress, with their start times on `kafka_clock`, which group events use too."""
+        """The fetches in progress, with their start times.
+
+        The times are from `kafka_clock`, like those of group events.
+        """
         self._began_ms: dict[tuple[str, TopicPartition, Connection], int] = {}
         """(client id, partition, connection) -> the start time of the last successful Fetch, or -1."""
 

@@ -72,7 +72,7 @@ def members(context: NodeContext) -> Work[dict[MemberKey, bool]]:
 
 
 def check_known(context: NodeContext, by_ms: int) -> Work[None]:
-    """Raise NotYet while a member that `by_ms` would expire may still be looking for its new coordinator."""
+    """Raise NotYet if advancing by `by_ms` could expire a member that may still be looking for its new coordinator."""
     waiting, now_ms = context.singleton(MemberTracker).waiting(), context.broker.clock.monotonic_ms()
     for active in context.broker.groups.runtime.active:
         if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
@@ -85,7 +85,7 @@ def check_known(context: NodeContext, by_ms: int) -> Work[None]:
 
 
 def next_deadline_ms(context: NodeContext) -> Work[float]:
-    """Return the time until the first of the timers that `age` shortens."""
+    """Return the time until the earliest timer fires, among the timers that `age` shortens."""
     first_ms = math.inf
     for shard in _shards(context):
         first_ms = min((first_ms, *shard.ageing_timers().values()))

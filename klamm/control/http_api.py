@@ -54,10 +54,11 @@ _ADMITTED_MAX: Final = 1000
 
 
 class ControlPort:
-    """The HTTP server for controls.
+    """The HTTP server for controls. The constructor raises ConfigError.
 
-    It uses the TLS settings of the broker `config`, and accepts the host names `hosts` (--http-host). With a `secret`,
-    every path must begin with it, and the port has neither TLS nor authentication. Raises ConfigError.
+    - `config` is a broker's config, whose TLS settings the server uses.
+    - `hosts` are the host names to accept (--http-host).
+    - If there is a `secret`, every path must begin with the secret, and the port has neither TLS nor authentication.
     """
 
     def __init__(
@@ -75,7 +76,10 @@ class ControlPort:
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
         self._admitted: set[bytes] = set()
-        """Hashes of the credentials that a broker has accepted. They stay valid while no broker is running."""
+        """Hashes of the credentials that a broker has accepted.
+
+        These credentials still work while no broker is running.
+        """
 
     async def open(self, address: Address) -> str:
         """Start listening, and return the base URL. Raises OSError."""
@@ -192,7 +196,10 @@ def _not_allowed(message: str, allowed: str) -> Response:
 
 
 def _is_protected(config: BrokerConfig) -> bool:
-    """Return whether the port refuses anonymous clients. With only `--secure acl`, they are super users."""
+    """Return whether the control port refuses anonymous clients.
+
+    It does not with `--secure acl` alone, because anonymous clients are then super users.
+    """
     rules = authorizer_settings(config.static)
     refuses_anonymous = rules is not None and ANONYMOUS not in rules.super_users and not rules.allows_without_rules
     return refuses_anonymous or asks_users(config, http_listener(config))

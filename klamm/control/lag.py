@@ -1,7 +1,8 @@
 """Counts the records of a partition that a group has not processed, for `wait(group=..., lag=...)`.
 
-The count is an upper bound: a record counts unless it is known to be processed or not committed. Offsets alone cannot
-give it, because they include transaction markers and aborted and compacted records.
+The count is an upper bound: a record counts unless it is known to be processed, or known not to be committed.
+Subtracting offsets is not enough, because transaction markers, aborted records and compacted records take up offsets
+too.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ class Lag(NamedTuple):
 
     - `offset` is the group's committed offset, or None.
     - `log_end` is the leader's log end offset.
-    - `readable` records can be fetched now.
-    - `blocked` records follow an open transaction, or belong to one whose markers are still being written.
-    - `unreplicated` records are above the high watermark. A producer with acks=1 already has its response.
+    - `readable` counts the records that can be fetched now.
+    - `blocked` counts the records after an open transaction, or in a transaction whose markers are still being written.
+    - `unreplicated` counts the records above the high watermark. A producer with acks=1 considers them written.
     """
 
     offset: int | None

@@ -102,9 +102,9 @@ def _new_replicas(context: NodeContext, partition: TopicPartition, to: int | Non
 
 
 def _lead(context: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
-    """Take the next step towards `replicas`: reassign, wait for the ISR, or elect.
+    """Take the next step towards the assignment `replicas`: reassign, wait for the ISR, or elect a leader.
 
-    Raise NotYet until the first leads.
+    Raises NotYet until `replicas[0]` is the leader.
     """
     placement, (name, index) = (yield from _placement(context, partition)), partition
     if [each for each in placement.replicas if each not in placement.removing_replicas] != replicas:

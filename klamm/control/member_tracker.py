@@ -28,7 +28,7 @@ _USUAL_INTERVAL_MS: Final = 3000
 """The default heartbeat interval of classic members in all common clients."""
 _LATE_MS: Final = 1000
 SILENCE_MS: Final = _USUAL_INTERVAL_MS + _LATE_MS
-"""A member that is alive finds a new coordinator within this time."""
+"""The time after which a silent member is assumed to be dead. A live member finds a new coordinator sooner."""
 _KEPT_MIN: Final = 1000
 
 
@@ -50,7 +50,9 @@ class MemberTracker:
         self._heard: dict[MemberKey, _LastRequest] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: dict[MemberKey, float] = {}
-        """The expelled members that have not noticed yet, each with the monotonic time when its heartbeat is overdue.
+        """The expelled members that have not noticed their removal yet.
+
+        Each maps to the monotonic time at which its next heartbeat is overdue.
         """
         self._refused: dict[MemberKey, str | None] = {}
         """The expelled members that have received an error but have not rejoined, with their client ids."""
@@ -76,7 +78,9 @@ class MemberTracker:
         return self._heard[member].interval_ms if member in self._heard else _USUAL_INTERVAL_MS
 
     def expected(self) -> set[MemberKey]:
-        """Return the members that may still be running, including expelled ones that have not learned of it."""
+        """Return the members that may still be running, including expelled members that have not noticed
+        their removal.
+        """
         members = [
             (group_id, member_id)
             for shard in self._broker.groups.runtime.shards
@@ -94,7 +98,8 @@ class MemberTracker:
     def _due_ms(self, member: MemberKey) -> float:
         """Return the monotonic time by which a running member sends its next heartbeat.
 
-        A member that has sent nothing to this coordinator, for example after a restart, is still looking for it.
+        A member that has sent nothing to this coordinator, for example after a restart, is assumed to be still looking
+        for the coordinator.
         """
         runtime, heard = self._broker.groups.runtime, self._heard.get(member)
         shard = runtime.shard(member[0])
@@ -119,10 +124,10 @@ class MemberTracker:
         self._unaware[member] = self._due_ms(member)
 
     def unaware(self, held_ms: float) -> list[MemberKey]:
-        """Return the expelled members that have not given up their partitions yet, except those that are overdue.
+        """Return the expelled members that have not given up their partitions yet, unless their heartbeat is overdue.
 
         A member notices its removal with its next heartbeat, and some clients keep fetching until the application
-        polls. `held_ms` is how long a control has held client requests; it extends each member's deadline.
+        polls. Each member's deadline is extended by `held_ms`, the time for which a control has paused client requests.
         """
         now_ms, waiting = self._clock.monotonic_ms(), self.waiting()
         self._unaware = {

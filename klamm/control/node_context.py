@@ -24,12 +24,12 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 CLIENT_ID: Final = "klamm-node-control"
-"""The client id of controls. It marks them as a node's own requests, so no fault rule applies to them."""
+"""The client id of the requests that controls send. It marks a request as a node's own, so no fault rule applies."""
 _REQUEST_MS: Final = 10_000
 
 
 class NodeContext:
-    """What a control's functions get inside a node. A restarted node has a new context.
+    """The first argument of the functions that a control runs inside a node. A restarted node has a new context.
 
     `services` has the enabled HTTP services by name. On a controller-only node, most attributes of `broker` are unset.
     """
@@ -57,8 +57,9 @@ class NodeContext:
         return self._client.run(operation)
 
     def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
-        """Schedule `function(self, *arguments)`, and return the reply for its result. If the node stops, it never
-        resolves.
+        """Schedule `function(self, *arguments)`, and return the reply for its result.
+
+        If the node stops first, the reply never resolves.
         """
 
         def work() -> Work[Any]:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 _KEPT: Final = 500
 _SHOWN: Final = 20
-"""The number of rows of each kind that a report shows. It shows the latest."""
+"""The maximum number of entries of each kind in a report. The latest entries are shown."""
 _ERRORS_MAX: Final = 3
 """The number of errors that are listed for one response."""
 _TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
@@ -78,7 +78,7 @@ async def begin_report(call: ControlCall) -> None:
 
 
 def _without_repetitions(rows: list[ReportRow]) -> list[ReportRow]:
-    """Merge rows with the same text into the last of them, and give that row a `count`."""
+    """Merge rows that have the same text: keep only the last one, and add a `count` to it."""
     last: dict[str, ReportRow] = {}
     for row in rows:
         last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}

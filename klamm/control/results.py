@@ -126,7 +126,10 @@ class GroupEvent(TypedDict):
 
 
 class ReportEntry(TypedDict):
-    """One line of a report. Errors have `node`, `api` and `client_id`; events have `group`; repeats have a `count`."""
+    """One line of a report.
+
+    An error has `node`, `api` and `client_id`. A group event has `group`. A repeated entry has a `count`.
+    """
 
     time: int
     text: str

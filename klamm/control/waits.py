@@ -33,7 +33,7 @@ from klamm.tuples import NamedTuple
 
 _KINDS: Final = "group [members] [topic], group lag [topic], topic [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000
-"""Counting a partition's lag stops this many records beyond the allowed lag."""
+"""How many records beyond the allowed lag are counted in one partition before counting stops."""
 
 
 async def wait(
@@ -111,7 +111,7 @@ class _Stable(NamedTuple):
     """A stable group, as its coordinator sees it.
 
     `unplaced` has the (client id, partition) pairs without a valid committed offset. `awaited` has the partitions that
-    the members must own; all of them are assigned.
+    the wait requires the members to own. All of these partitions are assigned.
     """
 
     state: results.GroupState
@@ -179,8 +179,8 @@ def _not_fetched(
 ) -> tuple[set[TopicPartition], set[str]]:
     """Return the partitions that the group may not have fetched, and the other groups that make this ambiguous.
 
-    A fetch on a connection with an unknown group could come from any member with that client id and partition. Such
-    fetches prove something only if there are as many of them as there are such members.
+    If a connection's group is unknown, its fetch could come from a member of any group that has the same client id and
+    partition. Such fetches count for this group only if there are enough of them for all those members.
     """
     others: dict[tuple[str, TopicPartition], Counter[str]] = {key: Counter() for key in unplaced}
     for reader, count in readers.items():
@@ -273,7 +273,7 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 @per_engine(lambda engine: engine.readers)
 def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]:
-    """Count the connected members of this broker's groups that have these client ids and partitions."""
+    """Count the connected members of this broker's groups whose (client id, assigned partition) pair is in `keys`."""
     readers, clients = Counter[PartitionReader](), {key[0] for key in keys}
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):

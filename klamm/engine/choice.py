@@ -30,7 +30,10 @@ class KafkaChoice(NamedTuple):
 
 
 def merged(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge engine arguments with their defaults. Giving `provider` or `kafka_home` discards the defaults of both."""
+    """Merge engine arguments with their defaults.
+
+    If either `provider` or `kafka_home` is given, the defaults of both are ignored.
+    """
     replaced = {"provider", "kafka_home"} if given.keys() - {"engine"} else ()
     return {**{name: value for name, value in defaults.items() if name not in replaced}, **given}
 

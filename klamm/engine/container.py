@@ -25,7 +25,9 @@ IMAGE: Final = "apache/kafka"
 _JARS: Final = Path("/opt/kafka/libs/*")
 _LOOPBACK: Final = "127.0.0.1"
 _UNTIL_ABANDONED: Final = 'while rm "$0"; do sleep 10; done'
-"""The container's main process. It exits once klamm stops recreating the file, so the container cannot outlive klamm.
+"""The container's main process, which deletes a file every 10 seconds and exits when the file is missing.
+
+klamm keeps recreating the file, so the container cannot outlive klamm.
 """
 _RENEW_S: Final = 1.0
 _LOGGED: Final = 'echo $$ > "$0.pid"; exec "$@" >> "$0" 2>&1'
@@ -114,8 +116,9 @@ class Container(Machine):
                 self._is_wanted.touch()
 
     def settings(self, given: Mapping[str, str]) -> Mapping[str, str]:
-        """Return the settings with listeners bound to all interfaces, because a published port cannot reach
-        loopback.
+        """Return the settings with the listeners bound to all interfaces.
+
+        A published port cannot reach a listener on the container's loopback interface.
         """
         advertised = given["listeners"].split(",")
         if not releases.has_dynamic_quorum(self.installation.release):

@@ -36,9 +36,10 @@ _RATE: Final = "producer_byte_rate"
 
 
 class ControlledKafka(ControlledCluster):
-    """A cluster of Kafka nodes under control.
+    """The `ControlledCluster` for Apache Kafka nodes.
 
-    With `is_encrypted`, the fault proxies cannot read requests. The report omits everything before `began_ms`.
+    With `is_encrypted`, the fault proxies cannot read requests. The `report` control omits everything before
+    `began_ms`.
     """
 
     may_have_children = False
@@ -78,8 +79,8 @@ class _KafkaCall(ControlCall):
     async def wait_for_metadata(self) -> None:
         """Wait until all brokers have applied the latest metadata.
 
-        Kafka does not expose a broker's metadata offset, so this sets a marker quota and removes it again. A broker
-        that shows the removal has completely applied the first change and everything before it.
+        Kafka does not expose a broker's metadata offset, so this sets a quota as a marker and then removes it. Once a
+        broker shows the removal, it has completely applied the marker and all earlier changes.
         """
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):
@@ -88,7 +89,7 @@ class _KafkaCall(ControlCall):
                 await self.retry(partial(self.run_on_brokers, _check_mark, rate))
 
     async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
-        """Do nothing: no foreign broker can join, because it lacks the nodes' secret."""
+        """Do nothing: a broker that was started elsewhere cannot join, because it lacks the nodes' shared secret."""
 
 
 def _mark(context: NodeContext, rate: float | None) -> Work[None]:

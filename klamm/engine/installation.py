@@ -30,8 +30,9 @@ class Installation:
 
     @classmethod
     def at(cls, path: str | os.PathLike[str]) -> Installation:
-        """Use an unpacked Kafka distribution or a directory of jars. Raises ValueError, also if Java is missing or too
-        old.
+        """Return the installation in `path`: an unpacked Kafka distribution, or a directory of jars.
+
+        Raises ValueError if `path` is neither, or if Java is missing or too old.
         """
         home = Path(path).expanduser().absolute()
         if not home.is_dir():

@@ -44,8 +44,10 @@ _WARNINGS_BYTES: Final = 200_000
 
 
 async def in_thread(function: Callable[[], R]) -> R:
-    """Run a function on a thread. If cancelled, still wait for it, so that it starts no process after the cluster
-    stops.
+    """Run a function on a thread.
+
+    After a cancellation, this still waits for the function, so that the function cannot start a process after the
+    cluster has stopped.
     """
     running = asyncio.ensure_future(asyncio.to_thread(function))
     try:

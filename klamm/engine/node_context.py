@@ -52,9 +52,12 @@ R = TypeVar("R")
 
 _REQUEST_S: Final = 10.0
 _RETRY_S: Final = 2.0
-"""The client retries only briefly, because controls retry whole attempts."""
+"""How long the client retries an operation. The time is short, because controls retry their whole attempt."""
 _UNSEEN_FETCH_S: Final = 1.0
-"""With TLS the proxy cannot see fetches, so members are assumed to have fetched this long after the group is stable."""
+"""The time after a group becomes stable at which its members are assumed to have fetched.
+
+It applies only with TLS, where the proxy cannot see the fetches.
+"""
 _LEAVE_EPOCH: Final = -1
 _FIND_ONE_KEY: Final = 3
 
@@ -90,8 +93,9 @@ class KafkaClusterState(Protocol):
 
 
 class KafkaNodeContext(Engine):
-    """The context of one function call, with its own connections. Operations run on threads, the rest in the event
-    loop.
+    """The context of one function call on a Kafka node. Each context has its own connections.
+
+    Client operations run on threads, and all other code runs in the event loop.
     """
 
     services: Mapping[str, Any] = {}
@@ -239,7 +243,7 @@ class KafkaNodeContext(Engine):
         """Do nothing: the proxy always tracks fetches."""
 
     def observe_consumers(self) -> None:
-        """Do nothing: the proxy always takes notes."""
+        """Do nothing: the proxy always records the consumers' requests."""
 
     def consumer_notes(self) -> ConsumerNotes:
         return self._fault_proxy.consumers
@@ -324,7 +328,10 @@ class KafkaNodeContext(Engine):
 
 
 def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[TopicPartition]]:
-    """Return the partitions of the existing topics among `names` and the subscriptions of classic members."""
+    """Return the partitions of the topics in `names`, skipping topics that do not exist.
+
+    For a classic group, the topics to which its members subscribe are included too.
+    """
     if group.type == groups.CLASSIC:
         request = DescribeGroupsRequest(groups=[group.group_id])
         (row,) = (yield from send_to_coordinator(group.group_id, request, lambda response: response.groups)).groups

@@ -37,9 +37,10 @@ _QUICK_GROUPS: Final = {
     f"group.{kind}.": {f"group.{kind}.{name}.interval.ms": "200" for name in ("heartbeat", "min.heartbeat")}
     for kind in ("consumer", "share", "streams")
 }
-"""Shorter intervals than Kafka's defaults. Those for groups apply only in the test profile.
+"""Group heartbeat intervals that are shorter than Kafka's defaults, by setting prefix.
 
-Settings with the same prefix constrain each other, so a prefix is skipped if the user has set any of its timers.
+Unlike `_QUICK`, they apply only in the test profile. Settings with the same prefix constrain each other, so both tables
+skip a prefix if the user has set any of its timers.
 """
 _TIMERS: Final = ("interval.ms", "timeout.ms")
 

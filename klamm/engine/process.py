@@ -28,7 +28,10 @@ STOP_TIMEOUT_S: Final = 60.0
 JVM_OPTIONS: Final = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 """JVM options that shorten startup."""
 _CLEAN_STATUSES: Final = (0, 130, 143, STOPPED_BEFORE_ITS_HANDLER)
-"""A JVM exits with 143 after a clean shutdown on SIGTERM, and with 130 on Ctrl-C, which replaces that on Windows."""
+"""The exit statuses that mean a clean shutdown.
+
+A JVM exits with 143 on SIGTERM, and with 130 on Ctrl-C, which replaces SIGTERM on Windows.
+"""
 
 
 def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0.1") -> bool:
@@ -89,7 +92,9 @@ class ServerProcess(ABC):
         self.await_ready()
 
     def launch(self) -> None:
-        """Start the process without waiting. The nodes of a cluster need each other to become ready."""
+        """Start the process without waiting until it serves, because a node cannot become ready before the others have
+        started.
+        """
         if self._process is not None:
             raise RuntimeError(f"{self.name} is running already")
         command = self._command()
@@ -259,10 +264,10 @@ class _Archiving(KafkaProcess):
 
 @cache
 def _class_archive(installation: Installation) -> tuple[str, ...]:
-    """Return the JVM options for a class data sharing archive, which halves the CPU time of starting and stopping a
-    node.
+    """Return the JVM options for using a class data sharing archive.
 
-    On first use, a node is started and stopped to write the archive. If that fails, nodes start without an archive.
+    The archive halves the CPU time of starting and stopping a node. On first use, a node is started and stopped to
+    write the archive. If that fails, nodes start without an archive.
     """
     from klamm.launch.ports import Ports
 

@@ -22,8 +22,9 @@ _OLDEST: Final = (3, 3)
 
 
 def version_of(release: str) -> str:
-    """Return the full version of a release: "4.1.2" for "4.1", and patch 0 if it is not in `VERSIONS`. Raises
-    ValueError.
+    """Return the full version of a release, such as "4.1.2" for "4.1". Raises ValueError.
+
+    A release that is not in `VERSIONS` gets the patch number 0.
     """
     if not re.fullmatch(r"[0-9]{1,3}(\.[0-9]{1,3}){1,2}", release):
         raise ValueError(f"invalid release of Kafka {release!r}: write it like {KAFKA_RELEASE} or {KAFKA_VERSION}")

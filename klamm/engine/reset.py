@@ -44,7 +44,10 @@ _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_D
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _TRANSACTION_MS: Final = 1
 _REJOIN_MS: Final = 6000
-"""A second more than Kafka's default heartbeat interval for consumer groups."""
+"""How long a reset waits for expelled members to rejoin.
+
+It is a second more than Kafka's default heartbeat interval for consumer groups.
+"""
 _PARTS: Final = {"users": ("users", "tokens"), "acls": ("acls",), "quotas": ("quotas",), "settings": ("configs",)}
 """The fields of `_State` that each item of `keep` stands for."""
 
@@ -237,10 +240,10 @@ def _create_topics(counts: Mapping[str, int]) -> Operation[None]:
 
 
 def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
-    """Remove the members of each group once, and note their number in `expelled`.
+    """Remove the members of each group that is not in `expelled` yet, and store their number there.
 
-    A group with members stays for now: a KIP-848 consumer treats GROUP_ID_NOT_FOUND for its heartbeat as fatal. The
-    group's offsets have been deleted with their topics.
+    A group that had members is not deleted yet, because a KIP-848 consumer treats GROUP_ID_NOT_FOUND in a heartbeat
+    response as fatal. The group's offsets have already been deleted with their topics.
     """
     for listed in (yield from groups.list_groups()):
         if listed.group_id not in expelled:

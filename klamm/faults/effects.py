@@ -15,9 +15,12 @@ if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy
 
 _GARBLE_FROM: Final = 8
-"""The size and correlation id are not garbled, so that the frame still arrives and is matched to its request."""
+"""The position of the first byte that may be garbled.
+
+The size and correlation id before it stay intact, so that the frame still arrives and is matched to its request.
+"""
 _GARBLED_MAX: Final = 10_000
-"""Garbling more bytes would block the event loop."""
+"""The maximum number of bytes to garble in one frame. More would block the event loop."""
 
 
 class Effect(NamedTuple):

@@ -38,7 +38,10 @@ ITEM_ERRORS: Final = frozenset(
         errors.INVALID_REPLICA_ASSIGNMENT, errors.NO_REASSIGNMENT_IN_PROGRESS,
     }
 )  # fmt: skip
-"""Errors that belong to a topic or partition. They are set there, even if an outer level also has an error field."""
+"""The error codes that apply to a topic or partition.
+
+They are set in the topic's or partition's entry, even if an outer level of the response also has an error field.
+"""
 WITH_GROUP_ERRORS: Final = (apis.OFFSET_FETCH, apis.DESCRIBE_SHARE_GROUP_OFFSETS)
 """The APIs whose responses have an error for each group, and one for each of its partitions."""
 _OFFSETS_OF_SEVERAL_GROUPS: Final = 8
@@ -55,16 +58,19 @@ _UNSET: Final[dict[str, dict[str, Any]]] = {
     "EpochEndOffset": {"end_offset": -1, "leader_epoch": -1},
     "DeleteRecordsPartitionResult": {"low_watermark": -1},
 }
-"""By struct class name, the field values that Kafka sets along with an error, where they differ from the defaults."""
+"""The field values that Kafka sets along with an error, by struct class name. Only non-default values are listed."""
 
 
 def injected_response(
     request: Message, api: Api, version: int, code: int, at: Literal["request", "items", "topics"] = "request"
 ) -> Message | None:
-    """Build a response to `request` with the error `code`. Returns None if the request has no item to put it on.
+    """Build a response to `request` with the error `code`. Returns None if the request has no item for the error.
 
-    `at` is the level that fails. With "items", the top level has no error. With "topics", a group that contains the
-    topics has none either.
+    `at` is the level that fails:
+
+    - "request": the whole request.
+    - "items": its items. The top level has no error.
+    - "topics": only its topics. Neither the top level nor a group that contains the topics has an error.
     """
     if at == "request" and code in ITEM_ERRORS and _asks_for_all_offsets(request, api, version):
         return None  # only the server knows the partitions
@@ -182,5 +188,8 @@ def inject_error(response: Struct, code: int) -> int:
 
 
 def _has_offsets(struct: Struct) -> bool:
-    """Return whether this is a group in OffsetFetch, which never gets a partition error, even if it is empty."""
+    """Return whether this struct holds a group's offsets in an OffsetFetch response.
+
+    Such a struct never gets a partition-level error code itself, even if it has no partitions.
+    """
     return type(struct).__name__ in ("OffsetFetchResponse", "OffsetFetchResponseGroup")

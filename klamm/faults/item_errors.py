@@ -32,9 +32,15 @@ _WIDE_ERRORS: Final = frozenset(
         errors.UNKNOWN_MEMBER_ID, errors.STALE_MEMBER_EPOCH,
     }
 )  # fmt: skip
-"""Errors of a session, group or node. Clients expect them only in the outer error field, if the response has one."""
+"""The error codes that apply to a whole session, group or node.
+
+Clients expect them only in the outer error field, if the response has such a field.
+"""
 SENT_WITHOUT_ITEMS: Final = frozenset({apis.METADATA, apis.FETCH, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE})
-"""APIs that reach the server even if all items fail, because it must list the brokers or advance the session epoch."""
+"""The APIs whose requests are sent to the server even if all their items fail.
+
+The server still has to list the brokers, or to advance the session epoch.
+"""
 _IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_type", "resource_name")
 
 
@@ -104,7 +110,10 @@ class ItemErrors:
         return response
 
     def _merge(self, rule: Rule, into: Struct, failed: Any, order: Any) -> None:
-        """Merge the rows of `failed` into `into`. They keep the request's order, because some clients rely on it."""
+        """Merge the entries of `failed` into `into`.
+
+        Entries keep the request's order, because some clients rely on it.
+        """
         for field in into.__schema__.fields:
             if not (field.array and field.struct and getattr(failed, field.name, None)):
                 continue

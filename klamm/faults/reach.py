@@ -1,4 +1,7 @@
-"""Finds the rules that no request can match, such as one for the group of a Fetch request."""
+"""Finds the rules that no request can match.
+
+For example, a rule for Fetch cannot select a group, since Fetch names none.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Struct
 
 _KINDS: Final = ({"key_type": 0, "resource_type": 2}, {"key_type": 1, "resource_type": 32})
-"""Discriminator values that cover each meaning of a name: a topic, a group or a transactional id."""
+"""Values for the fields that say what a name in a request stands for.
+
+Together, they cover each meaning: a topic, a group and a transactional id.
+"""
 
 
 class _AnyTopic:

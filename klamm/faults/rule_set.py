@@ -41,7 +41,10 @@ class MatchedRequest(Protocol):
 
 
 class Candidate(NamedTuple):
-    """A rule that matches a request, and the items that would get its error (None: the whole request)."""
+    """A rule that matches a request, and the items that would get its error.
+
+    `items` is None if the whole request fails.
+    """
 
     rule: Rule
     items: frozenset[Item] | None

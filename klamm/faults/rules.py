@@ -33,7 +33,7 @@ _LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
 _ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE)
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
-"""`answer` is the older name of `response`."""
+"""Maps each accepted value of the key `side` to its meaning. `answer` is the older name of `response`."""
 KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
@@ -142,7 +142,9 @@ class Rule:
         return " ".join(f"{key}={value}" for key, value in settings.items() if key != "name")
 
     def seed_from(self, entropy: Entropy) -> None:
-        """Give the rule its own random generator, so that requests which it does not match cannot change its draws."""
+        """Give the rule its own random generator, so that its random choices do not depend on requests that it does not
+        match.
+        """
         if self._entropy is None and self.probability < 1:
             self._entropy = SeededEntropy(entropy.randrange(1 << 53))
 
@@ -181,9 +183,9 @@ class Rule:
         return 0 < self.times <= self.applied or (self.nth is not None and not self.nth.reaches(self.matched + 1))
 
     def count(self, *, is_free: bool = True) -> bool:
-        """Count a matching request and return whether it gets the fault.
+        """Count a matching request, and return whether it gets the fault.
 
-        `is_free` means that no earlier rule took it.
+        `is_free` is False if an earlier rule already applies to the request.
         """
         is_drawn = self._entropy is None or self._entropy.random() < self.probability
         applies = is_free and is_drawn and not self.is_used_up and (self.nth is None or self.matched + 1 in self.nth)
@@ -341,7 +343,7 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
 def warn_if_unmatchable(rules: Iterable[Rule]) -> None:
     """Log a warning for each rule that can never match.
 
-    This is no error, because earlier releases accept such rules.
+    Such a rule is not an error, because earlier releases accepted it.
     """
     for rule in rules:
         if reason := never_matches(rule):

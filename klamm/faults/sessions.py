@@ -52,7 +52,7 @@ class Sessions:
             self.left_out[connection_id] = _keys(failed.topics)
 
     def repaired(self, connection_id: int, request: Any) -> Any:
-        """Return the ShareFetch request with the partitions added back that `leave_out` removed from its session."""
+        """Return the ShareFetch request, adding back the partitions that `leave_out` removed from its session."""
         left_out = self.left_out.pop(connection_id, None)
         return request if left_out is None else _with_partitions(request, left_out)
 
@@ -76,8 +76,9 @@ def _keys(topics: Iterable[Any]) -> list[Key]:
 
 
 def _with_partitions(request: Any, keys: Iterable[Key]) -> Any:
-    """Return a copy of an incremental fetch request, plus the partitions in `keys` that it neither lists
-    nor forgets.
+    """Return a copy of an incremental fetch request with the partitions in `keys` added.
+
+    Partitions that the request already lists, or lists as forgotten, are not added.
     """
     if _epoch(request) <= 0:
         return request

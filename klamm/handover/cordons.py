@@ -1,7 +1,8 @@
 """Cordons joining and leaving brokers, so that no new topics are placed on them (KIP-1066).
 
-Until partitions move, the user can abort and stop the new nodes, so no partition may depend on them. The joining nodes
-are recorded in the cluster-wide default configs, because a node that is down cannot report what it runs.
+Until partitions move, the user can abort and stop the new nodes, so no partition may depend on these nodes. The ids of
+the joining nodes are recorded in the cluster-wide default configs, because a node that is down cannot report which
+software it runs.
 """
 
 from __future__ import annotations
@@ -29,9 +30,10 @@ def cordon(node_id: int, *, is_on: bool = True) -> Operation[None]:
 
 
 def controller_sees(node_id: int, *, is_on: bool) -> Operation[bool]:
-    """Return whether the controller sees the broker's cordon as `is_on`, by validating a topic assigned to the broker.
+    """Return whether the controller has learned that the broker is cordoned, or uncordoned if `is_on` is False.
 
-    Returns True if the user may not create topics, because there is no other way to learn the controller's view.
+    The check is a validate-only request to create a topic on that broker. If the user may not create topics, this
+    returns True, because there is no other way to ask the controller.
     """
     try:
         yield from topics.create_topic("klamm-hand-over-probe", assignments=[(0, [node_id])], validate_only=True)

@@ -21,7 +21,7 @@ _LOG_TAIL_BYTES: Final = 1 << 16
 _LAST_LINES: Final = 40
 """How many log lines, not counting stack traces, are searched for the reason why a node exited."""
 _HEAP: Final = "1g"
-"""The default of `kafka-server-start.sh`."""
+"""The JVM heap size for Kafka nodes. It is the default of `kafka-server-start.sh`."""
 _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
 
 
@@ -75,7 +75,10 @@ def ensure_running(node: NewNode, options: HandOverOptions, cluster_id: str) -> 
 
 
 def failure(node: NewNode) -> str | None:
-    """Return the cause from the node's log if `ensure_running` started the node and it has exited, else None."""
+    """Return why the node has exited, according to its log.
+
+    Returns None if it is running or `ensure_running` never started it.
+    """
     log = node.config.parent / _LOG
     if not log.exists() or detached.is_running(log):
         return None

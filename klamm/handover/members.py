@@ -23,14 +23,16 @@ if TYPE_CHECKING:
 
 ENGINE_NAMES: Final = {KAFKA: "Kafka", KLAMM: "klamm"}
 OTHER: Final = "other"
-"""The engine of a node that is neither known to be Kafka nor a klamm version that supports hand-overs."""
+"""The engine name for a node whose software is not recognized as Kafka, or as a klamm version that supports
+hand-overs.
+"""
 _REQUEST: Final = ApiVersionsRequest(client_software_name=features.ASKING_SOFTWARE, client_software_version="1")
 
 
 class Software(NamedTuple):
     engine: str
     name: str
-    """Such as "klamm" or "Kafka 4.4"."""
+    """The software's name for messages, such as "klamm" or "Kafka 4.4"."""
 
 
 EARLIER_KLAMM: Final = Software(OTHER, "an earlier klamm")
@@ -39,9 +41,9 @@ EARLIER_KLAMM: Final = Software(OTHER, "an earlier klamm")
 def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[int, Software]:
     """Return the software of each node that responds. Raises KafkaError.
 
-    klamm identifies itself in ApiVersions, but only since 0.2. So a broker counts as Kafka only if it has Kafka's
-    loggers. A dedicated controller cannot be asked for its loggers, and counts as Kafka unless a broker runs an earlier
-    klamm.
+    klamm identifies itself in ApiVersions, but only since version 0.2. To tell Kafka from an older klamm, this checks
+    whether a broker has Kafka's loggers. A dedicated controller cannot be asked for its loggers, so it counts as Kafka
+    unless one of the brokers runs an older klamm.
     """
     responses = {}
     for node in state.nodes:
@@ -125,7 +127,10 @@ def held_by(state: ClusterState, node_ids: set[int]) -> Remainder:
 
 
 def remainder(state: ClusterState) -> Operation[Remainder | None]:
-    """Return what the leaving nodes still hold, or None if no hand-over is running or broker configs cannot be read."""
+    """Return the partitions and voters that are still on the leaving nodes.
+
+    Returns None if no hand-over is running, or if the broker configs cannot be read.
+    """
     try:
         old = features.leaving_ids((yield from default_settings()))
     except KafkaError:

@@ -47,7 +47,10 @@ __all__ = [
 ]  # fmt: skip
 
 _FREE_PORTS: Final = range(10_000, 30_000)
-"""Below the ephemeral port range, where an outgoing connection could take the port of a stopped node."""
+"""The ports from which new nodes choose.
+
+They are below the ephemeral port range, so that an outgoing connection cannot take the port of a stopped node.
+"""
 _REPLICA_COUNTS: Final = {
     "default.replication.factor": 1,
     "offsets.topic.replication.factor": 3,
@@ -148,7 +151,10 @@ def _roles(
 
 
 def _hosts(broker: NodeState, count: int, options: HandOverOptions) -> list[str]:
-    """Return a host for each new node. The default is this machine, under the old broker's host name if it is local."""
+    """Return a host for each new node.
+
+    The default is this machine. If the old broker runs on this machine too, its host name is reused.
+    """
     host = host_of(broker.address)
     hosts = options.hosts or [host if _is_here(host) else machine_name()]
     return list(itertools.islice(itertools.cycle(hosts), count))
@@ -261,7 +267,8 @@ def _describe_replicas(placed: Mapping[int, Settings], options: HandOverOptions,
 def _validate(node_id: int, settings: Settings, options: HandOverOptions, target: TargetCluster) -> None:
     """Add an obstacle if the node would not start with these settings.
 
-    klamm's validation matches Kafka's, except that plugin classes and their settings are only allowed for Kafka nodes.
+    This uses klamm's validation, which matches Kafka's. The exception is plugin classes and their settings, which are
+    allowed only for Kafka nodes.
     """
     checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
     try:

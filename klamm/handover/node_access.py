@@ -132,9 +132,10 @@ def check_access(client: Client, settings: Mapping[str, str], options: HandOverO
 
 
 def check_quorum(controllers: Sequence[Mapping[str, str]], target: TargetCluster) -> None:
-    """Add an obstacle if the new controllers would not be super users to each other.
+    """Add an obstacle if the new controllers would not treat each other as super users.
 
-    Controllers serve only super users until they have loaded the ACLs, and they must elect a leader before they can.
+    Controllers serve only super users until they have loaded the ACLs, and they cannot load the ACLs before they have
+    elected a leader.
     """
     for settings in controllers if len(controllers) > 1 and not target.obstacles else ():
         if not settings.get(CLASS_NAME):

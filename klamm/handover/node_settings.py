@@ -1,4 +1,7 @@
-"""Derives the new nodes' settings from the old brokers' effective configs, leaving out what the new engine lacks."""
+"""Derives the new nodes' settings from the old brokers' effective configs.
+
+Settings that the new engine does not support are left out.
+"""
 
 from __future__ import annotations
 

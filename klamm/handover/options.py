@@ -27,7 +27,10 @@ class HandOverOptions:
     """The Kafka installation to run, or None to take `release` from the cache."""
     brokers: int | None = None
     controllers: int | None = None
-    """The number of dedicated controllers, or 0 for combined nodes. None (also for `brokers`) keeps the old number."""
+    """The number of dedicated controllers, or 0 for combined nodes.
+
+    As with `brokers`, None keeps the old cluster's number.
+    """
     replication_factor: int | None = None
     hosts: Sequence[str] = ()
     port: int | None = None

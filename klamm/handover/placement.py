@@ -13,12 +13,12 @@ def place(
 ) -> dict[TopicPartition, list[int]]:
     """Return new replica lists for the partitions that have a replica on a leaving broker.
 
-    `racks` maps each staying broker to its rack. Replicas on these brokers do not move. The others are chosen to spread
-    each partition over the racks first, and then to balance each topic's replicas and leaders over the brokers. If
+    `racks` maps each staying broker to its rack. Replicas on these brokers do not move. Brokers for the moving replicas
+    are chosen first to spread each partition over the racks, and then to balance each topic's replicas and leaders. If
     `replication_factor` is None, each partition keeps its number of replicas.
     """
     replicas, leaders = Counter[object](), Counter[object]()
-    """Both counters have broker ids and (topic, broker id) pairs as keys."""
+    """The number of replicas and leaders, both per broker id and per (topic, broker id) pair."""
 
     def count(topic: str, chosen: Sequence[int]) -> None:
         replicas.update([*chosen, *((topic, node_id) for node_id in chosen)])

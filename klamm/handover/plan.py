@@ -46,12 +46,15 @@ class Plan:
     defaults: Mapping[str, str | None]
     """The cluster-wide dynamic broker configs."""
     target: TargetCluster
-    """Holds the whole plan's notes and obstacles. It only has nodes if their files have not been written yet."""
+    """The notes and obstacles of the whole plan.
+
+    It also has the new nodes, but only if their files are not written yet.
+    """
     old: set[int] = field(default_factory=set)
     unknown: set[int] = field(default_factory=set)
     """Nodes that do not respond, so they may be old or new."""
     nodes: list[NewNode] = field(default_factory=list)
-    """The new nodes that have files."""
+    """The new nodes whose config files exist in the hand-over directory."""
     racks: dict[int, str | None] = field(default_factory=dict)
     """The rack of each staying broker."""
     controllers: dict[int, Listener | None] = field(default_factory=dict)
@@ -72,7 +75,10 @@ class Plan:
 
     @property
     def own_cordons(self) -> set[int]:
-        """The staying brokers whose cordon, if they have one, was set by this hand-over or by an earlier one."""
+        """The staying brokers whose cordon this command manages.
+
+        If such a broker is cordoned, this hand-over or an earlier one set the cordon, not the user.
+        """
         written = {node.node_id for node in self.nodes if not node.settings.get(cordons.CORDONED)}
         return self.racks.keys() & (written | features.leaving_ids(self.defaults))
 

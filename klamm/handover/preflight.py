@@ -33,7 +33,10 @@ _SAFETY_SETTINGS: Final = (
     "authorizer.class.name", "log.cleanup.policy", "log.retention.bytes", "log.retention.hours",
     "log.retention.minutes", "log.retention.ms", "offsets.retention.minutes",
 )  # fmt: skip
-"""If a new broker differs from the old ones in these settings, it may delete records or serve unauthorized clients."""
+"""The settings that must be the same on new and old brokers.
+
+Otherwise a new broker may delete records or serve unauthorized clients.
+"""
 _MIN_IN_SYNC, _TIERED = "min.insync.replicas", "remote.storage.enable"
 _FIRST_RELEASE: Final = "4.1"
 _PREVIEWS: Final = {features.SHARE_VERSION: 1}
@@ -192,7 +195,10 @@ def _foreign_reassignments(
 
 
 def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -> Operation[list[str]]:
-    """Return the obstacles in the running new brokers, which may not use the config files that this command wrote."""
+    """Check the settings and disks of the running new brokers, and return the obstacles.
+
+    The brokers are asked directly, because they might not be using the config files that this command wrote.
+    """
     obstacles: list[str] = []
     model = next((node_id for node_id in members.serving_brokers(state) if node_id in plan.old), None)
     old = {} if model is None else (yield from settings_of(model))

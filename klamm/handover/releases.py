@@ -35,7 +35,7 @@ _ADDED: Final = {
 }
 _SINCE: Final = {name: release for release, names in _ADDED.items() for name in names.split()}
 _ADAPTIVE: Final = ("group.coordinator.append.linger.ms", "share.coordinator.append.linger.ms")
-"""Kafka 4.1 has these settings, but rejects the value -1."""
+"""The settings that accept the value -1 only since Kafka 4.2. Kafka 4.1 has them, but rejects -1."""
 
 
 def first_release(name: str, text: str | None) -> str | None:

@@ -35,7 +35,7 @@ MOVING_MAX: Final = 500
 """The maximum number of concurrent partition reassignments."""
 _PAUSE_FIRST_S, _PAUSE_MAX_S = 0.05, 0.5
 _GONE_S: Final = 2.0
-"""A node that has not fetched the metadata log for this long is considered down. Running nodes fetch twice a second."""
+"""The time without a metadata fetch after which a node is considered down. Running nodes fetch twice a second."""
 _RATE_WINDOW_S: Final = 30.0
 _TRANSIENT_ERRORS: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
 """Errors that occur while nodes join or leave, and are retried in addition to Kafka's retriable ones."""
@@ -241,11 +241,12 @@ class HandOver:
         raise self._progress(len(left), sum(bytes_to_copy(targets, self.client.run(replica_sizes(state))).values()))
 
     def _due(self, left: Collection[TopicPartition]) -> Collection[TopicPartition]:
-        """Return the partitions that may move now. `__transaction_state` moves to Kafka last, and back to klamm first.
+        """Return the partitions that may move now.
 
-        This keeps klamm as the transaction coordinator for as long as possible. Kafka's coordinator drops the marker
-        for a leaderless partition, so if an old node with the only replica died, the transaction would stay open there
-        forever.
+        `__transaction_state` moves last when the target is Kafka, and first when the target is klamm. This keeps klamm
+        as the transaction coordinator for as long as possible. Kafka's coordinator drops the transaction marker for a
+        partition without a leader. So if an old node died with a partition's only replica, the transaction would stay
+        open in that partition forever.
         """
         early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._options.engine == KAFKA)]
         return early if any(key in self.plan.moves.targets for key in early) else left
@@ -342,7 +343,8 @@ class HandOver:
     def _running(self, state: ClusterState) -> set[int]:
         """Return the old nodes that may still be running.
 
-        This remembers when each was last seen, because a new quorum leader does not list its observers immediately.
+        This remembers when each node was last seen, because a new quorum leader does not list its observers
+        immediately.
         """
         now_s, fetching = self._clock.monotonic(), _fetching(state)
         for node_id in self.plan.old:
@@ -394,6 +396,9 @@ class HandOver:
 
 
 def _fetching(state: ClusterState) -> dict[int, QuorumReplica]:
-    """Return the nodes that currently fetch the metadata log. A node that lost its disk also has a stale entry."""
+    """Return the nodes that currently fetch the metadata log.
+
+    Stale quorum entries are skipped, such as the former entry of a node that has lost its disk.
+    """
     rows = (*state.quorum.voters, *state.quorum.observers)
     return {row.node_id: row for row in rows if row.fetched_ms_ago is not None and row.fetched_ms_ago < _GONE_S * 1000}

@@ -97,9 +97,9 @@ class _Exchange(asyncio.Protocol):
         self.reply.resolve(ConnectionError(f"{self._address} closed the connection without a response"))
 
     def require_connection(self) -> None:
-        """Fail the request if it is not connected yet.
+        """Fail the request if the connection is not established yet.
 
-        A firewall can drop packets instead of refusing the connection.
+        A connection attempt can hang, because a firewall may drop packets instead of refusing them.
         """
         if self._transport is None:
             self.reply.resolve(NotSentError(f"{self._address} has not accepted the connection in time"))

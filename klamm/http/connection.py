@@ -294,7 +294,9 @@ class HttpConnection(asyncio.Protocol):
             self._clock.call_soon(self._advance)  # so that pipelined requests do not starve other clients
 
     def _refuse(self, status: int, message: str) -> None:
-        """Reject an invalid request and close the connection, because the next request's start is unknown."""
+        """Reject an invalid request. The connection is closed, because it is unknown where the next request would
+        start.
+        """
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             self._write(text_response(status, message), closes=True)
         self.close()

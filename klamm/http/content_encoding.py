@@ -9,7 +9,10 @@ from typing import Final
 GZIP: Final = "gzip"
 CODINGS: Final = (GZIP, "deflate")
 _PLAIN: Final = ("", "identity", "none", "binary", "8bit", "utf-8", "utf8", "us-ascii", "iso-8859-1")
-"""Values that mean "not compressed". Some clients put their charset or transfer encoding into `Content-Encoding`."""
+"""The `Content-Encoding` values that mean "not compressed".
+
+Some clients put their charset or transfer encoding there.
+"""
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 _INPUT_BYTES: Final = 8192
 _OUTPUT_BYTES: Final = 65536

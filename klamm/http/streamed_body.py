@@ -11,8 +11,9 @@ class StreamedBody:
     """A streamed response body. It ends with `close` or when the client disconnects; both call `on_closed` once."""
 
     def __init__(self, send: Callable[[bytes], None], end: Callable[[], None], cut: Callable[[], None]) -> None:
-        """Create the body. `send` sends a piece, `end` sends the end marker, and `cut` closes the connection without
-        it.
+        """Create the body from three callbacks.
+
+        `send` sends a piece, `end` sends the end marker, and `cut` closes the connection without an end marker.
         """
         self._send, self._end, self._cut = send, end, cut
         self._drained: Reply[None] | None = None

@@ -66,7 +66,7 @@ class NodeProcess:
         self.process: processes.ChildProcess | None = None
         """The child process, or None while it is not running."""
         self.status = 0
-        """The exit status of its last run."""
+        """The exit status of the child's last run."""
         self._output = deque[str](maxlen=_OUTPUT_LINES)
         self._response: asyncio.Future[None] = self._loop.create_future()
         self._numbers, self._calls = itertools.count(), dict[int, asyncio.Future[Any]]()
@@ -182,7 +182,10 @@ def _read_call(text: bytes) -> tuple[int, Callable[..., Any], Sequence[Any]]:
 
 
 def _serve_without_controls(context: NodeContext, cause: str) -> None:
-    """Refuse a call from a parent with another version of klamm, and release the clients that wait for its controls."""
+    """Refuse a call from a parent process that runs another version of klamm.
+
+    Client requests that are paused until the parent's controls have run are resumed, because the controls cannot run.
+    """
     from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 
     for reason in ("", AWAITING_RULES) if context.broker.config.is_broker else ():

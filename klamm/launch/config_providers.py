@@ -16,7 +16,7 @@ from klamm.server.config.values import ConfigError
 _VARIABLE: Final = re.compile(r"\$\{([^}:]*):(?:([^}]*?):)?([^}:]*)\}")
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
 _Lookup = Callable[[str, str], str | None]
-"""(path, key) -> value."""
+"""A config provider: a function that returns the value for a path and a key, or None."""
 
 
 class ConfigProviders:
@@ -39,8 +39,9 @@ class ConfigProviders:
             self._lookups[name] = factory(name)
 
     def resolve(self, name: str, text: str) -> str:
-        """Replace the `${...}` variables in the value of the setting `name`. A ConfigError never shows a resolved
-        value.
+        """Replace the `${...}` variables in the value of the setting `name`.
+
+        Raises ConfigError, whose message never shows a resolved value.
         """
         if name.startswith("config.providers"):
             return text

@@ -66,8 +66,9 @@ async def start_observing(cluster: ControlledCluster) -> None:
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:
-    """Change the plans so that a restarted broker waits for the current fault rules instead of using the
-    initial ones.
+    """Change the nodes' plans so that a restarted broker waits for the current fault rules.
+
+    Without this, it would use the rules from the cluster's startup.
     """
     for node in nodes:
         node.plan = node.plan._replace(faults=(), awaits_rules=node.serving.is_broker)

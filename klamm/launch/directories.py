@@ -68,8 +68,8 @@ class _StoredNode(NamedTuple):
 
 
 class NewNode(NamedTuple):
-    """What startup writes for a node: the content of its `server.properties`, and the configuration to
-    format it with.
+    """The data that startup writes for a node: its `server.properties`, and the config for formatting its log
+    directory.
     """
 
     properties: Sequence[Property]

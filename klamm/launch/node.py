@@ -120,7 +120,10 @@ class NodeInProcess:
             await self._start_on_kept_port(config)
 
     async def _start_on_kept_port(self, config: BrokerConfig) -> None:
-        """Start on the port that this data directory used last time, or on any free port if that one is taken."""
+        """Start on the port that the last run with this data directory used.
+
+        If that port is taken, use any free port.
+        """
         from klamm.launch import ports
 
         kept = ports.KeptPort(config.log_dirs[0])

@@ -57,14 +57,20 @@ class NodePlan(NamedTuple):
     """The log directory, or None to use the setting log.dirs."""
     in_memory: bool = False
     host: str | None = None
-    """`host` and `port` replace the address of the first listener."""
+    """The host that replaces the first listener's host. `port` likewise replaces that listener's port."""
     port: int | None = None
     held_ports: Sequence[int] = ()
     node_id: int = 1
-    """`node_id` and `roles` apply to a cluster that klamm has planned. A single node takes both from its settings."""
+    """The node's id. Like `roles`, it applies only in a cluster that klamm has planned.
+
+    A single node takes both from its settings.
+    """
     roles: Sequence[str] = ("broker", "controller")
     address_for_nodes: str = ""
-    """The address of the internal listener, where nodes log in with their secret. Empty if clients use it too."""
+    """The address of the internal listener, where nodes log in with their secret.
+
+    Empty if nodes share the client listener.
+    """
     feature_levels: Mapping[str, int] = {}
     initial_voters: str = ""
     replaces_voter: bool = False
@@ -76,9 +82,9 @@ class NodePlan(NamedTuple):
     http_hosts: Sequence[str] = ()
     faults: Sequence[str] = ()
     awaits_rules: bool = False
-    """Whether the broker holds client requests until the controls have installed its fault rules."""
+    """Whether the broker pauses client requests until the controls have installed its fault rules."""
     holds_clients: bool = False
-    """Whether the broker holds client requests until the controls release them, for example after seeding."""
+    """Whether the broker pauses client requests until the controls resume them, for example after seeding."""
     has_scram_users: bool = False
     cluster_dir: str | None = None
 
@@ -139,9 +145,10 @@ def plan_cluster(
 ) -> ClusterPlan:
     """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties or OSError.
 
-    `environ` can have settings in the form of the Kafka images. If `held` is given, all ports are reserved in it, and a
-    secured single node also gets an internal listener for the caller's own requests. `placed` has the nodes' addresses
-    if the caller has already chosen them.
+    - `environ` can have settings in the form that Kafka's container images use.
+    - If `held` is given, all ports are reserved in it. A secured single node then also gets an internal listener for
+      the caller's own requests.
+    - `placed` has the nodes' addresses if the caller has already chosen them.
     """
     spec.check()
     if spec.faults:
@@ -383,8 +390,10 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
 
 
 def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
-    """Return the plan with the nodes' shared secret: the user's, else the one in the `secure` directory, else a new
-    one.
+    """Return the plan with the nodes' shared secret.
+
+    A secret from the user is preferred, then the secret stored in the `secure` directory. Otherwise a new secret is
+    generated.
     """
     from klamm.server.security.node_secret import VARIABLE, new_secret, secret_from
 

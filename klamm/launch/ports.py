@@ -28,7 +28,7 @@ _HOLDERS_REFUSE: Final = sys.platform in ("linux", "win32")
 class Ports:
     """The reserved ports of one cluster.
 
-    They are held until the nodes listen, or with `is_for_test` until `release`.
+    The reservations last until the nodes listen. If `is_for_test` is set, they last until `release` is called.
     """
 
     def __init__(self, *, is_for_test: bool = False) -> None:
@@ -68,9 +68,9 @@ class Ports:
 
 
 class KeptPort:
-    """Remembers the port that `--port 0` chose in the data directory, so that clients find the node after a restart.
+    """Stores the port that `--port 0` chose in the data directory, so that clients find the node after a restart.
 
-    `port` is the remembered port, or 0 if there is none. Kafka ignores the file.
+    `port` is the stored port, or 0 if there is none. Kafka ignores the file.
     """
 
     def __init__(self, log_directory: str) -> None:

@@ -99,7 +99,7 @@ class Runner:
         return await open_port(self.plan, self.nodes, self.controlled, self._port, is_private=True)
 
     async def start_node(self, node: NodeRunner) -> None:
-        """Restart a node, including the state that controls have set, such as fault rules."""
+        """Restart a node, and reapply the state that controls have set in it, such as fault rules."""
         await (node.start() if self.controlled is None else self.controlled.start_node(node))
 
     async def is_back(self, node: NodeRunner, stopping: asyncio.Event) -> bool:
@@ -115,8 +115,9 @@ class Runner:
         return back is not None and not stopping.is_set()
 
     async def stop(self) -> None:
-        """Stop all nodes cleanly. Brokers stop before separate controllers, which they need to move their
-        leaderships.
+        """Stop all nodes cleanly.
+
+        Brokers stop before separate controllers, because a broker needs a controller to move its leaderships.
         """
         await self._port.aclose()
         async with self._resources:

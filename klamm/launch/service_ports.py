@@ -61,7 +61,7 @@ def _claim(name: str, port: int, taken: dict[int, str], brokers: int) -> int:
 
 
 def _first_free(port: int, taken: Collection[int], brokers: int) -> int:
-    """Return the first port from `port` on that begins a run of `brokers` free ports."""
+    """Return the lowest port, starting at `port`, that is the first of `brokers` consecutive free ports."""
     while any(each in taken for each in range(port, port + brokers)):
         port += 1
     return port

@@ -27,7 +27,10 @@ if TYPE_CHECKING:
 
 
 class ServiceContext(NamedTuple):
-    """The dependencies from which a service is built. `services` has the enabled services of earlier rows, by name."""
+    """The dependencies from which a service is built.
+
+    `services` has the enabled services that come earlier in `SERVICES`, by name.
+    """
 
     broker: Broker
     network: Network
@@ -95,7 +98,7 @@ SERVICES: Final = (
     ServiceRow("metrics", _new_metrics, "/metrics"),
     ServiceRow("console", _new_console, "/console/"),
 )
-"""All services. On the shared port, a request goes to the first one that serves its path."""
+"""All HTTP services. On the shared port, a request goes to the first service that serves its path."""
 
 
 class HttpServices:

@@ -42,7 +42,10 @@ class ClusterSpec(NamedTuple):
     secure: str | None = None
     secure_dir: str = DEFAULT_SECURE_DIR
     registry: int | bool = False
-    """Like each HTTP service: False for off, True for its default port, 0 for a free port, or a port number."""
+    """The Schema Registry's port: False for off, True for the default port, 0 for a free port, or a port number.
+
+    The fields of the other HTTP services work the same way.
+    """
     rest: int | bool = False
     metrics: int | bool = False
     console: int | bool = False
@@ -95,7 +98,10 @@ class ClusterSpec(NamedTuple):
         return address
 
     def for_tests(self) -> ClusterSpec:
-        """Return the spec as test clusters read it: True stands for a free port, and one broker is a single node."""
+        """Return the spec as test clusters interpret it.
+
+        A port that is True becomes a free port. One broker without separate controllers becomes a single node.
+        """
         ports: dict[str, Any] = {name: 0 for name in (*SERVICE_PORTS, "control") if getattr(self, name) is True}
         brokers = 1 if self.brokers is None else self.brokers
         return self._replace(brokers=None if brokers == 1 and not self.controllers else brokers, **ports)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 _WINDOW_MS: Final = 30_000.0
-"""As in Kafka, an average is NaN if there were no events in this window."""
+"""The time window for averages. As in Kafka, an average is NaN if there were no events in this window."""
 
 
 class ControllerMetrics:

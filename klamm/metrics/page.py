@@ -32,8 +32,9 @@ def value_text(value: float) -> str:
 
 
 class MetricsPage:
-    """Formats one scrape response. `write` receives it in chunks, and returns a reply to wait for if its buffer is
-    full.
+    """Formats one scrape response.
+
+    `write` is called with each chunk of the response. If its buffer is full, it returns a reply to wait for.
 
     A metric can have several names, for different families of dashboards. The name determines the type: names that end
     in `_total` are counters, and those that end in `persec` are untyped, as in the JMX exporter.

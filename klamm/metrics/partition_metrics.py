@@ -62,9 +62,9 @@ _LED: Final[tuple[tuple[str, str, Callable[[Partition], float]], ...]] = (
 
 
 class PartitionMetrics:
-    """Partition metrics are reported only by the leader, to avoid duplicates.
+    """Writes the metrics of partitions and logs.
 
-    Log metrics are reported by every replica.
+    Only the leader reports partition metrics, to avoid duplicates. Every replica reports log metrics.
     """
 
     def __init__(self, broker: Broker) -> None:

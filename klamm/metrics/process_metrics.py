@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _HEAP: Final = labels(area="heap")
 _TICKS_PER_S: Final = 100
-"""The unit of times in /proc."""
+"""The clock ticks per second, which are the unit of times in /proc."""
 
 
 class ProcessMetrics:

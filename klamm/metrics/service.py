@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 
 _DASHBOARD: Final = "/metrics/grafana.json"
 _STREAMED_FROM: Final = 2000
-"""With more partitions than this, the response is streamed instead of buffered."""
+"""The number of partitions above which the response is streamed instead of buffered."""
 
 
 class MetricsService(HttpService):

@@ -26,8 +26,10 @@ _PARTITIONS_PER_STEP: Final = 200
 
 
 class TopicTraffic:
-    """Sums traffic by topic. A partition's counters start when this broker becomes leader, and are kept when it
-    resigns.
+    """Sums traffic by topic.
+
+    A partition's counters start when this broker becomes its leader. They still count towards the totals after the
+    broker loses the leadership.
     """
 
     def __init__(self, replicas: ReplicaIndex) -> None:

@@ -24,7 +24,7 @@ from klamm.tuples import NamedTuple
 SIZE_MAX: Final = 100_000
 """The maximum number of elements after expanding repetitions. A pattern in a request has at most 32,767 characters."""
 _REMEMBERED_MAX: Final = 100_000
-"""The maximum total number of NFA states in the cached DFA states. The cache is cleared when it is exceeded."""
+"""The maximum total number of NFA states in the cached DFA states. Beyond this limit, the cache is cleared."""
 _FINAL: Final = 0
 _END: Final = ""
 
@@ -79,8 +79,9 @@ class Automaton:
         return True
 
     def _advance(self, states: frozenset[int], before: str, char: str) -> Work[frozenset[int]]:
-        """Return the NFA states reached by consuming `char`. At the end of the name, that is the final state or
-        nothing.
+        """Return the NFA states reached by consuming `char`.
+
+        At the end of the name, the result is either just the final state or empty.
         """
         was_word, is_word = before == "w", char in WORD
         holds = {

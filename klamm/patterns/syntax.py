@@ -54,7 +54,10 @@ Node: TypeAlias = Any
 
 
 class _Level(NamedTuple):
-    """An open group: its alternatives so far, and whether case was ignored before it."""
+    """A group whose closing parenthesis has not been reached yet.
+
+    It has the alternatives parsed so far, and whether case was ignored before the group began.
+    """
 
     choices: list[Node]
     sequence: list[Node]

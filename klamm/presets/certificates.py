@@ -51,7 +51,10 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Certificat
 
 
 def _is_klamms(path: Path, files: CertificateFiles) -> bool:
-    """Return whether klamm may overwrite a file: it is empty, or has only certificates from klamm's CA or their key."""
+    """Return whether klamm may overwrite a file.
+
+    It may if the file is empty, or has only certificates from klamm's CA or the key of such a certificate.
+    """
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 

@@ -65,7 +65,10 @@ class TokenIssuer:
         """The token endpoint, set by `start`."""
 
     async def start(self, host: str) -> None:
-        """Listen on a free port if `host` is loopback, else on the fixed PORT, which a container can publish."""
+        """Start listening. On a loopback `host`, any free port is used.
+
+        Otherwise the port is PORT, so that a container can publish it.
+        """
         port = await self._server.start(host, 0 if host in LOOPBACK else PORT)
         self.url = f"http://{address_text(advertised_host(host), port)}/token"
 

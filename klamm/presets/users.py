@@ -63,7 +63,10 @@ def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool
 
 
 def scram_credentials(entropy: Entropy, existing: Collection[str] = ()) -> AlterUserScramCredentialsRequest:
-    """Build the request that creates the users. Those in `existing` are skipped, whichever mechanism they have."""
+    """Build the request that creates the test users.
+
+    Users in `existing` are skipped, even if their credential is for another SCRAM mechanism.
+    """
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     rows = []
     for name, password in USERS.items():

@@ -25,7 +25,10 @@ _HEADER: Final = struct.Struct(">hhih")
 _INT16: Final = struct.Struct(">h")
 _UNSUPPORTED_VERSION: Final = b"\x00\x23"
 _VERSIONS_AHEAD: Final = 32
-"""A version that exceeds klamm's by more than this is assumed to be other data, not a newer client's request."""
+"""The most by which a request's version may exceed klamm's newest version.
+
+Beyond that, the frame is assumed to be other data, not a newer client's request.
+"""
 
 
 class DecodedResponse(NamedTuple):

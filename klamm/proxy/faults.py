@@ -51,7 +51,7 @@ class Faults:
         self._paused: list[tuple[int | None, Lane, QueueSlot]] = []
 
     def pause(self, api_keys: Collection[int] | None) -> None:
-        """Hold back requests of these APIs (None: all), and release waiting requests of other APIs."""
+        """Pause requests of these APIs, and resume the waiting requests of all other APIs. None pauses all APIs."""
         self._paused_apis, waiting = api_keys, self._paused
         self._paused = [entry for entry in waiting if self._is_paused(entry[0])]
         for api_key, lane, held in waiting:

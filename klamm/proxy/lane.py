@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
 
 LANE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""While a lane holds more than this, reading from its source is paused."""
+"""The number of queued bytes in a lane above which reading from its source is paused."""
 _TICK_MS: Final = 20.0
 
 

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
     from klamm.runtime.network import Network
 
 _FIRST_FRAME_SIZE_MAX: Final = 0x10000000
-"""If a connection's first frame is larger than this, it is assumed to use another protocol."""
+"""The maximum size of a connection's first frame.
+
+A larger size is taken to mean that the client uses another protocol.
+"""
 _SIZE: Final = struct.Struct(">i")
 _TLS: Final = b"\x16\x03"
 
@@ -79,7 +82,7 @@ class Link:
         self._has_begun = False
         self._is_ended = False
         self._closed_by = ""
-        """Who closed the link, while the other side is still receiving the remaining data."""
+        """Who closed the link. It is set while the other side is still receiving the remaining data."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -126,7 +129,10 @@ class Link:
             self._finish()
 
     def _finish(self) -> None:
-        """Half-close the server connection. TLS cannot do that, so the link then closes after the last response."""
+        """Half-close the server connection.
+
+        With TLS, which cannot half-close, the link closes after the last response instead.
+        """
         if not self._server.finish() and not self.pending:
             self.end("client")
 

@@ -21,7 +21,10 @@ Json = Any
 
 ZERO_ID = uuid_text(bytes(16))
 NOW_WINDOW_MS = 3_600_000
-"""A timestamp this close to the present comes from the broker's clock. Test cases use timestamps from years ago."""
+"""The maximum distance from the present at which a timestamp is assumed to come from the broker's clock.
+
+Test cases use timestamps from years ago.
+"""
 
 UNORDERED = {
     "ApiVersions": ("supportedFeatures", "finalizedFeatures"),
@@ -127,7 +130,7 @@ _PRESENT_IF_POSITIVE = {
     "UpdateRaftVoter": ("leaderEpoch",),
     "AllocateProducerIds": ("producerIdStart",),
 }
-"""Numbers that depend on a broker's progress or disk size, so that only their sign is compared."""
+"""The numeric fields that depend on a broker's progress or disk size, by API. Only their sign is compared."""
 
 _OF_BROKERS = ("brokers", "replicaNodes", "isrNodes")
 """Lists whose length depends on the size of the cluster."""
@@ -141,7 +144,10 @@ _MEMBER = re.compile(r"(.*)-[A-Za-z0-9]{8}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z
 
 _ID_IN_TEXT = re.compile(r'(directoryId=|the cluster id ")[A-Za-z0-9_-]{22}')
 _TIMES_IN_TEXT = re.compile(r"within \[(-?[0-9]{1,19}), (-?[0-9]{1,19})\]")
-"""Matches the allowed timestamp range in an error message. Only its length is independent of the broker's clock."""
+"""Matches the allowed timestamp range in an error message.
+
+Only the range's length can be compared, because its bounds depend on the broker's clock.
+"""
 _NUMBER_IN_TEXT = re.compile(r"(?i)((?:producer ?(?:id)?|pid)[ =:]+)?\b([0-9]+)\b")
 
 
@@ -171,7 +177,7 @@ class NormalizedNames:
         self.brokers: Mapping[int, tuple[str, int]] = {}
         """The host and port of each broker in a cluster.
 
-        All of them normalize to the same node, as in a single broker.
+        All brokers normalize to the same node, so that a cluster's responses look like those of a single broker.
         """
         self.requested: set[str] | None = None
         """The strings seen in requests so far. If set, listings omit topics and groups that no request has named."""

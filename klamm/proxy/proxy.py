@@ -29,9 +29,9 @@ _ANY_HOST: Final = ("", "0.0.0.0", "::")
 class Proxy:
     """Proxies clients to the cluster that the server `to` belongs to.
 
-    `listen` is the bootstrap address, where port 0 picks a free port. Other nodes get the next of `ports`, or a free
-    port, on the same host. `advertise` is the host name put into responses, by default the one that the client
-    connected to.
+    - `listen` is the proxy's bootstrap address. Port 0 picks a free port.
+    - `ports` has the ports for the other nodes, on the same host. By default, free ports are used.
+    - `advertise` is the host name to put into responses. The default is the host that the client connected to.
     """
 
     def __init__(

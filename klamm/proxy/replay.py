@@ -39,11 +39,14 @@ RESPONSE_TIMEOUT_MS: Final = 30_000.0
 _RETRY_TIMEOUT_MS: Final = 15_000.0
 _RETRY_MS: Final = 50.0
 _PACE_MS_MAX: Final = 25.0
-"""The maximum for reproducing a recorded gap between requests on different connections."""
+"""The longest pause that a replay makes between requests on different connections, if the recording has a gap there."""
 _PORT: Final = 1
 NO_RESPONSE: Final = "no answer"
 CLOSED: Final = "closed"
-"""Placeholders for a missing response. They also appear in the JSON output."""
+"""The placeholder for a response that is missing because the connection was closed.
+
+Like `NO_RESPONSE`, it also appears in the JSON output.
+"""
 
 _SASL: Final = ("SaslHandshake", "SaslAuthenticate", "SaslToken")
 _REPEATABLE: Final = ("PLAIN", "OAUTHBEARER")
@@ -64,7 +67,10 @@ _TEMPORARY: Final = _STARTING | {
         errors.NOT_COORDINATOR, errors.UNKNOWN_LEADER_EPOCH, errors.INVALID_TOPIC_EXCEPTION,
     )
 }  # fmt: skip
-"""Errors that a server can return shortly after a change. The request is retried unless the recording has them too."""
+"""Errors that a server can return shortly after a change.
+
+A request that gets such an error is retried, unless its recorded response has the error too.
+"""
 
 
 class Comparison(NamedTuple):
@@ -82,7 +88,8 @@ class Comparison(NamedTuple):
 class ReplayResult(NamedTuple):
     """The result of a replay.
 
-    `settled` counts the responses in which only the recording has a temporary error. `left_out` counts unsent requests.
+    `settled` counts the responses that had a temporary error in the recording but not in the replay. `left_out` counts
+    the requests that were not sent.
     """
 
     comparisons: list[Comparison]
@@ -252,8 +259,10 @@ class Replay:
             return
 
     def _temporary_error(self, index: int, exchange: Exchange, recorded: bytes, response: bytes) -> str:
-        """Return "retry" if only the new response has a temporary error, "settled" if only the recorded
-        one, else "".
+        """Compare the temporary errors in a response with those in the recorded response.
+
+        Returns "retry" if only the new response has a temporary error, "settled" if only the recorded response has one,
+        and otherwise "".
         """
         try:
             ours, theirs = exchange.decode_response(recorded).message, exchange.decode_response(response).message
@@ -337,7 +346,9 @@ class Replay:
 
 
 def _not_served(events: list[Event]) -> Iterator[tuple[int, int]]:
-    """Yield the (connection, correlation id) of requests that a fault kept from the recorded server."""
+    """Yield the (connection, correlation id) of recorded requests that never reached the server because of an injected
+    fault.
+    """
     for event in events:
         if event.fields.get("own") or event.fields.get("dropped"):
             yield event.connection, event.fields["correlation_id"]

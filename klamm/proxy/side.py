@@ -12,11 +12,17 @@ from klamm.system.stream import Stream
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 _SOCKET: Final = 1
 LANE: Final = 2
-"""Bit flags for why reading is paused: the other side's socket buffer is full, or its lane holds too much."""
+"""The bit flag for pausing reads because the lane to the other side has too much data.
+
+`_SOCKET` is the flag for pausing because the other side's socket buffer is full.
+"""
 
 
 class Side(Stream):
-    """A link's client or server connection. `peer` is the other one, which is paused while this socket is full."""
+    """A link's client or server connection.
+
+    `peer` is the link's other connection. Reading from `peer` is paused while this socket's write buffer is full.
+    """
 
     def __init__(
         self,

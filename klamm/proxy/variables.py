@@ -51,7 +51,10 @@ _OFFSETS: Final = {
     "fetch_offset", "low_watermark", "end_offset", "first_offset", "last_offset",
 }  # fmt: skip
 _FIRST_OFFSETS: Final = {"base_offset", "offset", "log_start_offset"}
-"""Fields whose first value reveals by how much a partition's offsets differ from the recording."""
+"""The offset fields from which a replay learns by how much a partition's offsets differ from the recording.
+
+The first value seen determines the difference.
+"""
 
 _IDENTITY: Final = (
     "name", "topic", "topic_name", "topic_id", "partition_index", "partition", "index", "node_id", "broker_id",
@@ -111,7 +114,10 @@ class Variables:
     # -- responses: current -> recorded --
 
     def to_recorded(self, recorded: Message, response: Message, request: Message | None) -> None:
-        """Learn new mappings by comparing `response` with `recorded`, and rewrite it in place with recorded values."""
+        """Learn new mappings by comparing `response` with `recorded`.
+
+        Then replace the current values in `response` with the recorded ones, in place.
+        """
         if response.__schema__.name == "MetadataResponse":
             self.names.learn(recorded)
         api = response.__schema__.name.removesuffix("Response")
@@ -226,7 +232,10 @@ def _snake(name: str) -> str:
 
 
 def _with_producers(data: Any, producers: dict[int, int], shift: int) -> Any:
-    """Return the batches with mapped producer ids and with offsets moved by `shift`. Corrupt data is unchanged."""
+    """Return the batches with their producer ids mapped and their offsets moved by `shift`.
+
+    Corrupt data is returned unchanged.
+    """
     if not data or (not shift and all(old == new for old, new in producers.items())):
         return data
     out, position = bytearray(data), 0

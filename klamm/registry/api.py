@@ -48,9 +48,13 @@ class Store(Protocol):
     ) -> Any | Reply[Any]:
         """Run `command(operations, current time)`, and return its response once its records are committed.
 
-        The keyword arguments tell the store whether the command may be slow: `body_bytes` is the request size, `parses`
-        means that it may parse schemas, and `reads_all` that it iterates over all schemas. Raises KafkaError if this
-        node cannot execute the command, as well as any error of the command itself.
+        The keyword arguments tell the store whether the command may be slow:
+
+        - `body_bytes` is the request size.
+        - `parses` means that the command may parse schemas.
+        - `reads_all` means that it iterates over all schemas.
+
+        Raises KafkaError if this node cannot execute the command. Errors of the command itself propagate.
         """
         ...
 

@@ -19,11 +19,12 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
 
 FORWARDED: Final = "x-forward"
-"""The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""
+"""The header that marks a forwarded request, as in Confluent's registry. Such a request is not forwarded again."""
 SENDER: Final = "x-klamm-sender"
-"""The id of the forwarding node.
+"""The header with the id of the forwarding node.
 
-It detects loops: on a shared machine, the leader's guessed port can be the sender's.
+It detects loops. The primary's port is sometimes guessed, and if both nodes run on one machine, the guessed port can be
+the sender's own.
 """
 ABSENT_MS: Final = 30_000.0
 """How long to remember that a leader runs no registry. A new leader epoch resets this."""

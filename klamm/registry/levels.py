@@ -48,8 +48,9 @@ def incompatibilities(
 
 
 def _in_group(content: SchemaContent, earlier: Sequence[StoredSchema], group: str | None) -> Sequence[StoredSchema]:
-    """Select the versions in the same compatibility group, that is, with the same value of the metadata property
-    `group`.
+    """Select the versions that are in the same compatibility group as `content`.
+
+    `group` is the name of a metadata property. Versions are in the same group if they have the same value for it.
     """
     if not group:
         return earlier

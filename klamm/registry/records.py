@@ -16,12 +16,16 @@ from klamm.tuples import NamedTuple
 
 _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
-"""A header on all schema records except `is_former` ones.
+"""The record header that marks a schema's text as being in the current format.
 
-Confluent's registry ignores headers; compaction keeps them.
+All schema records have it, except those of `is_former` schemas. Confluent's registry ignores headers, and compaction
+keeps them.
 """
 _EXACT_ESCAPES: Final = ("klamm.text", b"3")
-"""The header for `has_exact_escapes`. It is added next to `_CURRENT_TEXT`, which earlier klamm releases look for."""
+"""The record header that marks a schema as `has_exact_escapes`.
+
+It is written in addition to `_CURRENT_TEXT`, because earlier klamm releases look for that header.
+"""
 
 
 class RegistryRecord(NamedTuple):
@@ -85,7 +89,7 @@ def clear_subject_record(subject: str, now_ms: int) -> RegistryRecord:
 def config_record(scope: str, config: Json | None, now_ms: int) -> RegistryRecord:
     """Build a config record, or a tombstone if `config` is None.
 
-    `scope` is a subject, a context, or "" (default context).
+    `scope` is a subject, a context, or "" for the default context.
     """
     return RegistryRecord(_subject_key("CONFIG", scope), _scoped(scope, config), now_ms)
 

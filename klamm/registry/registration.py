@@ -82,7 +82,9 @@ class Registration:
         return Decision(_response(stored), self._records(stored, is_import))
 
     def _without_text(self, subject: str, draft: Draft) -> Draft:
-        """Complete a request that has no schema text from the latest version, so that only the metadata changes."""
+        """Fill in a request that has no schema text with the latest version's schema, so that only the metadata
+        changes.
+        """
         latest = self._state.latest(subject)
         if latest is None:
             raise invalid_schema("Empty schema")
@@ -201,8 +203,9 @@ class Registration:
         return _Canonical(replace(content, text=parsed.text), parsed)
 
     def _miscased(self, subject: str, schema: _Canonical, *, deleted: bool) -> _Canonical | None:
-        """Find a copy that an earlier klamm release stored with `miscased` escapes, so that it keeps its id and
-        version.
+        """Find a copy of the schema that an earlier klamm release stored with wrong escapes (see `json_text.miscased`).
+
+        The schema then keeps its id and version.
         """
         content = replace(schema.content, text=miscased(schema.content.text))
         if content == schema.content or content.kind == "PROTOBUF" or self._find(subject, schema, deleted=deleted):
@@ -252,7 +255,7 @@ class Registration:
         return stored is not None and stored.is_former and not stored.is_deleted
 
     def _resolved(self, reference: Reference, parent: str) -> Reference:
-        """Resolve a reference to version -1 to the latest version."""
+        """If a reference names version -1, replace that with the number of the latest version."""
         if reference.version != -1:
             return reference
         latest = self._state.latest(subject_of(reference, parent))

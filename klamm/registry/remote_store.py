@@ -43,7 +43,10 @@ _RETRIED: Final = LEADER_MOVED | NO_RESPONSE | {errors.NOT_ENOUGH_REPLICAS, erro
 _REQUEST_MS: Final = 5000
 _CONFLICT_PAUSE_MS: Final = 5.0
 _KEPT_MS: Final = 600_000.0
-"""A cached state that is older than this is reloaded, because compaction may have removed tombstones since."""
+"""How long an unused copy of the state stays valid.
+
+After that it is reloaded, because compaction may have removed tombstones that the copy has not seen.
+"""
 
 
 class _StateCopy:
@@ -126,8 +129,9 @@ class RemoteStore:
         raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has not served the request in time")
 
     def _check_leader(self, queued: _Queued) -> None:
-        """Raise KafkaError if the leader has changed, so that the request is forwarded again: the new one may run a
-        registry.
+        """Raise KafkaError if the leader of `_schemas` has changed.
+
+        The request is then forwarded again, because the new leader may run a registry.
         """
         if self._leader_epoch() != queued.leader_epoch:
             raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has changed")
@@ -150,9 +154,9 @@ class RemoteStore:
         return _has_all(stored, own)
 
     def _read(self, code: int, applied: list[Record] | None = None) -> Work[_StateCopy]:
-        """Apply all committed records, and add the new ones to `applied`.
+        """Apply all committed records to the local state, and add the newly read records to `applied`.
 
-        Raises KafkaError. Its code is `code` if the leader is unreachable or has changed.
+        Raises KafkaError. If the leader is unreachable or has changed, the error has the code `code`.
         """
         broker, client = self._broker, self._client
         try:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _CACHED_MAX: Final = 2000
 _CACHED_LENGTH_MAX: Final = 4_000_000
-"""The total length of all cached schema texts. A parsed schema takes about ten times the memory of its text."""
+"""The maximum total length of the cached schema texts. A parsed schema takes about ten times the memory of its text."""
 REFERENCED_MAX: Final = 1000
 """The maximum number of schemas that one schema can reference, directly or transitively."""
 _REFERENCED_LENGTH_MAX: Final = 10_000_000
@@ -68,7 +68,7 @@ class SchemaParser:
         places = {target: place for place, target in enumerate(stored)}
         parsed: list[Referenced] = []
         reached: list[int] = []
-        """For each parsed schema, a bit mask of its own index and the indexes of all that it references."""
+        """For each parsed schema, a bit mask with its own index and the indexes of all schemas that it references."""
 
         def chosen(mask: int) -> list[Referenced]:
             return [item for place, item in enumerate(parsed) if mask >> place & 1]

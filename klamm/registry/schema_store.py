@@ -35,7 +35,10 @@ WAIT_MS: Final = 10_000.0
 COMMIT_MS: Final = 10_000.0
 LONG_BYTES: Final = 16384
 _BODY_FACTOR: Final = 3
-"""How many times larger than its record a request can be, because of comments, indentation and escapes."""
+"""The largest accepted ratio of a request's size to the maximum record size.
+
+A request can be larger than its record because of comments, indentation and escapes.
+"""
 _RECORD_BYTES: Final = 1 << 20
 MANY_SUBJECTS: Final = 500
 _RETRY_MS: Final = 1000.0

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 _READ_BYTES: Final = 262144
 _RECORDS_PER_STEP: Final = 50
 _FIRST_PRODUCER_ID: Final = 1 << 62
-"""Far above any producer id that a controller assigns."""
+"""The first producer id that the registry uses for its batches. It is far above any id that a controller assigns."""
 
 
 def next_batch(records: Sequence[RegistryRecord], end_offset: int) -> bytes:

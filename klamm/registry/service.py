@@ -44,13 +44,18 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
 _EXPECTED_STARTUP_FAILURES: Final = 5
-"""This many failures to create the topic are normal at startup, while other brokers have not registered yet."""
+"""The number of failed attempts to create `_schemas` that are normal at startup, while other brokers are still
+registering.
+"""
 _RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
 
 
 class _SchemasPartition(LocalCoordinatorPartition):
-    """Wakes up delayed fetches after each append. Nothing else would, because these appends are not Kafka requests."""
+    """The `_schemas` partition, which wakes up delayed fetches after each append.
+
+    Nothing else would wake them, because these appends are not Produce requests.
+    """
 
     def __init__(self, partition: Partition, broker: Broker) -> None:
         super().__init__(partition, broker.kafka_clock)
@@ -75,10 +80,10 @@ class RegistryService(HttpService):
         others: Mapping[int, Address],
         own_headers: Mapping[str, str] | None = None,
     ) -> None:
-        """`others` maps broker ids to their registries' addresses; unlisted brokers are assumed to use this registry's
-        port.
+        """Create the service.
 
-        `own_headers` authenticate this node to the other registries.
+        `others` maps broker ids to their registries' addresses. A broker that is not listed is assumed to use the same
+        port as this registry. `own_headers` authenticate this node to the other registries.
         """
         self._broker, self._others = broker, others
         self._port = 0
@@ -124,7 +129,10 @@ class RegistryService(HttpService):
         self.pending_count -= 1
 
     def can_be_held(self, request: Request) -> bool:
-        """A forwarded request has already passed the node that received it."""
+        """Return whether the request waits while the broker pauses client requests.
+
+        A forwarded request does not wait, because the node that first received it has already let it through.
+        """
         return FORWARDED not in request.headers
 
     def used_ids(self) -> ReservedIds | None:
@@ -175,8 +183,8 @@ class RegistryService(HttpService):
     def _serve(self, request: Request) -> Response | Reply[Response]:
         """Serve a request on this node.
 
-        Writes are refused if another partition than 0 has records: those are not read, so their schema ids could be
-        reused.
+        Writes are refused if `_schemas` has records in any partition other than 0. The registry does not read those
+        records, so it could assign their schema ids again.
         """
         topic = self._broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
         for index in range(1, 0 if topic is None else len(topic.partitions)):
@@ -249,9 +257,9 @@ class RegistryService(HttpService):
 
 
 def _may_delete(own: Mapping[str, str]) -> bool:
-    """Return whether a topic's overrides let retention delete records.
+    """Return whether a topic's config overrides allow retention to delete records.
 
-    Broker defaults are ignored, as they can change.
+    Broker defaults are ignored, because they can change.
     """
     is_unlimited = all(int(own.get(name, 0)) < 0 for name in ("retention.ms", "retention.bytes"))
     return "delete" in own.get("cleanup.policy", "delete") and not is_unlimited

@@ -52,7 +52,10 @@ class RegistryState:
         self.has_former_texts = False
         """Whether any `is_former` schema has been loaded."""
         self.removals = 0
-        """Counts removed or replaced versions. When it changes, cached references may be stale."""
+        """The number of versions that were removed or replaced.
+
+        When this number changes, cached references may be stale.
+        """
         self._ids: dict[str, _Ids] = {}
         self._referencing: dict[_Version, dict[_Version, None]] = {}
         """Version -> the versions that refer to it."""
@@ -95,8 +98,9 @@ class RegistryState:
         return used
 
     def with_id(self, context: str, schema_id: int) -> list[StoredSchema]:
-        """Return each subject's version with this id, including soft-deleted ones, ordered as in
-        Confluent's registry.
+        """Return the version that has this id from each subject, including soft-deleted versions.
+
+        The order is the same as in Confluent's registry.
         """
         ids = self._ids.get(context)
         versions = {} if ids is None else ids.versions.get(schema_id, {})

@@ -28,9 +28,9 @@ class Reference(NamedTuple):
 
 
 def subject_of(reference: Reference, parent: str) -> str:
-    """Return a reference's qualified subject.
+    """Return a reference's subject, qualified with its context.
 
-    An unqualified one is in the context of `parent`, the referencing subject.
+    An unqualified subject belongs to the context of `parent`, the subject of the referencing schema.
     """
     context, name = split_subject(reference.subject)
     return join_subject(context_of(parent) if context == DEFAULT_CONTEXT else context, name)
@@ -84,13 +84,13 @@ class StoredSchema:
     id: int
     content: SchemaContent
     is_deleted: bool = False
-    """Soft-deleted: consumers can still read it by its id."""
+    """Whether the version is soft-deleted. Consumers can still read a soft-deleted schema by its id."""
     timestamp_ms: int = 0
     """When the record was written."""
     is_former: bool = False
-    """Whether an earlier klamm release or another program wrote it.
+    """Whether an earlier klamm release or another program wrote this version.
 
-    If so, the text may be a `ParsedSchema.former_text`.
+    If so, its text may be in the format of `ParsedSchema.former_text`.
     """
     has_exact_escapes: bool = False
     """Whether the text is known to be free of the wrong escapes that `json_text.miscased` describes."""

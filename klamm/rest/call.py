@@ -60,9 +60,9 @@ class RestCall:
         return topic
 
     def topic_or_new(self) -> Work[TopicImage | None]:
-        """Return the topic named in the path, auto-creating it if that is enabled, or else None.
+        """Return the topic named in the path, creating it if it is missing and auto-creation is enabled.
 
-        Raises RestError if the user is not allowed to create the topic.
+        Returns None if the topic still does not exist. Raises RestError if the user is not allowed to create it.
         """
         name, broker, context = self.path["topic"], self.cluster.broker, context_of(self.request)
         # Retry, because the first attempt after a deletion returns before the new topic exists.
@@ -131,9 +131,10 @@ class RestCall:
             raise RestError(400, f"the body is not {charset}; the content type can name another charset") from None
 
     def bodies(self) -> Iterator[tuple[Json | RestError, int]]:
-        """Yield (object, length) for each JSON value in the body, with or without newlines between them.
+        """Yield (object, length) for each JSON value in the body, with or without newlines between the values.
 
-        A value that is not an object yields a RestError instead. So does a syntax error, which also ends the iteration.
+        For a value that is not an object, a RestError is yielded in place of the object. A syntax error also yields a
+        RestError, and ends the iteration.
         """
         text = self._text()
         decoder, position = exact_decoder(text), 0

@@ -116,7 +116,9 @@ def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> 
 
 
 def _shown(data: bytes | None, form: str) -> str:
-    """Format a key or value as JSON. With `auto`, JSON is embedded, UTF-8 becomes a string, the rest
+    """Format a key or value as JSON.
+
+    If `form` is `auto`, valid JSON is embedded as it is, other UTF-8 becomes a string, and anything else becomes
     `{"base64": ...}`.
     """
     if data is None:

@@ -66,9 +66,9 @@ class SchemaValues:
             raise _not_converted(error) from None
 
     def for_data(self, format_name: str, part: str, tree: Json, size: int) -> Work[tuple[bytes | None, Json]]:
-        """Serialize a key or value of a v3 record that is `size` characters long.
+        """Serialize a key or value of a v3 record. `size` is the record's length in characters.
 
-        Also returns the result's schema fields.
+        Returns the bytes, and the fields that describe their schema in the response.
         """
         try:
             form, described = yield from self._named(format_name, part, tree)

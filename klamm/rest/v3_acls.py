@@ -44,8 +44,9 @@ def create(call: RestCall) -> Work[Response]:
 
 
 def delete(call: RestCall) -> Work[Json]:
-    """Delete matching ACLs. As in Confluent's proxy, the enum filters are required, so a bare request
-    deletes nothing.
+    """Delete the ACLs that match a filter.
+
+    As in Confluent's proxy, the filter's enum fields are required, so a request without parameters deletes nothing.
     """
     links, acl = Links(call), _parse(call.parameters, _CHOICES)
     deleted = yield from call.cluster.run(operations.delete_acls([acl]))

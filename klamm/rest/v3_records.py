@@ -25,7 +25,7 @@ _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestam
 _RECORDS_PER_STEP: Final = 50
 _LONG_RECORD: Final = 500
 _TIMESTAMP_MAX: Final = 253_402_300_799_999
-"""The end of the year 9999. Later times cannot be formatted."""
+"""The largest allowed timestamp, which is the end of the year 9999. Later times cannot be formatted."""
 
 
 def append(call: RestCall) -> Work[Response]:

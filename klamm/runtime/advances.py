@@ -12,7 +12,7 @@ from klamm.tuples import NamedTuple
 
 
 class Advances(NamedTuple):
-    """The advances so far. `times_ms` has their wall times in ascending order.
+    """The calls of the `advance` control so far. `times_ms` has their wall times in ascending order.
 
     `sums_ms` has the prefix sums of their durations, starting with 0 and ending with the total.
     """
@@ -25,5 +25,7 @@ class Advances(NamedTuple):
         return Advances((*self.times_ms, time_ms), (*self.sums_ms, self.sums_ms[-1] + span_ms))
 
     def added_ms(self, time_ms: int) -> int:
-        """Return the total duration of the advances at or after `time_ms`, which is added to the age of that time."""
+        """Return how much to add to the age of the timestamp `time_ms`: the total duration of the advances at or after
+        it.
+        """
         return self.sums_ms[-1] - self.sums_ms[bisect_left(self.times_ms, time_ms)]

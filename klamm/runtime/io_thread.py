@@ -26,7 +26,7 @@ class IoThread(Protocol):
         ...
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
-        """Run `work` off the event loop, then `done(error or None)` on it."""
+        """Run `work` off the event loop. Then call `done` on the event loop, with the error or None."""
         ...
 
     def drain(self) -> None:
@@ -172,9 +172,10 @@ def _nothing(_: Exception | None) -> None:
 
 
 class LanesIo(_Threads):
-    """A thread pool for fsyncs, which a file system can combine into one commit if they run concurrently.
+    """A thread pool for fsyncs. If they run concurrently, a file system can combine them into one commit.
 
-    Threads are started on demand. One `post` delivers all jobs that finish before it runs.
+    Threads are started on demand. Results are delivered in batches: one event loop callback delivers all jobs that have
+    finished by the time it runs.
     """
 
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object], threads: int) -> None:

@@ -109,7 +109,10 @@ def can_outlive_listener(transport: asyncio.BaseTransport | None) -> bool:
 
 @contextlib.contextmanager
 def kept_open(transports: Iterable[asyncio.BaseTransport]) -> Iterator[None]:
-    """Delay the close of these transports' sockets until the end of the block, where possible, by duplicating them."""
+    """Keep these transports' sockets open until the end of the block, even if the transports are closed.
+
+    This duplicates the sockets, on the systems where that is possible.
+    """
     with contextlib.ExitStack() as copies:
         for transport in filter(can_outlive_listener, transports):
             own = transport.get_extra_info("socket")

@@ -143,7 +143,10 @@ def mapped(response: R | Reply[R], shape: Callable[[R], S]) -> S | Reply[S]:
 
 
 def gather(responses: Sequence[R | Reply[R]]) -> list[R] | Reply[list[R]]:
-    """Return all results in order, as a reply if any is pending. If several fail, the first in order wins."""
+    """Return all results in order, or a reply for them if any is pending.
+
+    If several fail, the error of the first one in the list is used.
+    """
     pending = [response for response in responses if isinstance(response, Reply)]
 
     def results() -> list[R]:

@@ -1,6 +1,6 @@
-"""A clock that skips event loop stalls, for nodes that share a loop.
+"""A clock that skips event loop stalls, for nodes that share an event loop.
 
-When the loop stalls, all of its nodes do, so none may conclude that another has timed out.
+A stall stops all of these nodes at once, so no node may conclude from it that another has timed out.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _TICK_MS: Final = 50.0
 STALL_MS: Final = 100.0
-"""At most this much of the time between two clock readings is counted."""
+"""The maximum time that counts between two clock readings. Any time beyond it is treated as a stall."""
 
 
 class RunningClock:

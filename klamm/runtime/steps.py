@@ -28,7 +28,10 @@ MS_PER_TURN: Final = 8.0
 """The scheduler's time slice per event loop iteration."""
 LANE_STEPS: Final = 32
 LANE_MS: Final = 8.0
-"""A lane's limits per event loop iteration. There is a time limit too, because a step may block on a busy disk."""
+"""A lane's time limit per event loop iteration.
+
+The limit `LANE_STEPS` is not enough, because a step may block on a busy disk.
+"""
 
 
 class Scheduler:
@@ -149,11 +152,11 @@ class _RunningWork(Generic[R]):
 
 
 class Lane:
-    """Runs generators sequentially, for example to apply metadata changes in order. They have no result.
+    """Runs generators one after another, for example to apply metadata changes in order. The generators have no result.
 
-    A generator that needs at most `LANE_STEPS` steps and `LANE_MS` completes immediately, unless earlier ones are
-    unfinished. If it yields a reply, the lane waits for that. Its exception propagates to the caller or the event loop,
-    and later generators still run.
+    If the lane is idle, a generator that needs at most `LANE_STEPS` steps and `LANE_MS` completes immediately. If a
+    generator yields a reply, the lane waits for that reply. A generator's exception propagates to the caller or the
+    event loop, and later generators still run.
     """
 
     def __init__(self, steps: Scheduler) -> None:

@@ -14,14 +14,21 @@ K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 _EARLY_MS: Final = 0.5
-"""Event loops round times, so a callback can run this much too early."""
+"""How much earlier than its due time a timer may fire.
+
+Event loops round times, so a callback can run slightly early.
+"""
 _STALE_MIN: Final = 64
 _NOWHERE: Final = math.inf
 """The `queued_ms` of a timer that was cancelled or has fired."""
 
 
 class _Entry(Generic[K, V]):
-    """A timer. It may be queued earlier than `due_ms`, and is then requeued when that earlier time comes."""
+    """One timer.
+
+    Its position in the queue, `queued_ms`, can be earlier than its due time, `due_ms`. In that case it is requeued when
+    `queued_ms` is reached.
+    """
 
     __slots__ = ("due_ms", "key", "queued_ms", "value")
 
@@ -44,7 +51,7 @@ class Timers(Generic[K, V]):
     def set(self, key: K, delay_ms: float, value: V) -> None:
         """Set or replace the timer for `key`.
 
-        Postponing one is O(1), which matters as each heartbeat extends a session.
+        Postponing a timer is O(1), which matters because each heartbeat extends a session.
         """
         entry = self._entries.get(key)
         if entry is None:
@@ -96,7 +103,10 @@ class Timers(Generic[K, V]):
         return False
 
     def take_due(self) -> list[K]:
-        """Remove all due timers without firing them, for a `fire` that handles them together."""
+        """Remove all due timers without firing them, and return their keys.
+
+        This lets a `fire` callback handle them together.
+        """
         keys = []
         while self.has_due():
             keys.append(self._take_first().key)

@@ -1,5 +1,6 @@
-"""Limits the work per value: a few bytes can expand to millions of items, and a schema can require millions
-of checks.
+"""Limits the work of converting one key or value.
+
+A few bytes can expand to millions of items, and a schema can require millions of checks.
 """
 
 from __future__ import annotations
@@ -13,10 +14,13 @@ R = TypeVar("R")
 ITEMS_FREE: Final = 200_000
 ITEMS_PER_BYTE: Final = 32
 ITEMS_MAX: Final = 2_000_000
-"""The limit for a single value, regardless of its size."""
+"""The maximum number of items that a single value may cost, regardless of its size."""
 LEVELS_MAX: Final = 100
 CHARACTERS_PER_ITEM: Final = 64
-"""Strings are charged by length, because long names and defaults from the schema can be repeated in the output."""
+"""The number of characters in a string that cost as much as one item.
+
+Strings are charged by length, because long names and defaults from the schema can be repeated in the output.
+"""
 
 
 class TooMuchWorkError(ValueError):
@@ -53,7 +57,10 @@ class _Meter:
 
 
 _meter: Final = ContextVar[_Meter]("meter")
-"""A context variable, because the libraries' callbacks have no argument that could carry the meter."""
+"""The meter of the running conversion.
+
+It is a context variable, because the libraries' callbacks have no argument through which to pass it.
+"""
 
 
 def spend(items: int = 1) -> None:

@@ -15,9 +15,9 @@ from json.scanner import py_make_scanner  # type: ignore[attr-defined]
 from typing import Any, Final, NoReturn
 
 _AT_ONCE_MAX: Final = 400_000
-"""The C scanner takes up to 10 ms for this many characters."""
+"""The maximum length of a text that the C scanner parses without interruption. Parsing this much takes up to 10 ms."""
 _DIGITS_MAX: Final = 4000
-"""Python refuses to convert much longer integers."""
+"""The maximum number of digits that are converted to an `int`. Python refuses to convert much longer integers."""
 _HOOKED: Final = re.compile(r"[}0-9],")
 """Matches the end of an object or a number, where the scanner calls a hook."""
 _TOKENS: Final = re.compile(r'(?:"[^"\\]*+(?:\\.[^"\\]*+)*+"|[^" \t\r\n]++){1,100}+')

@@ -17,7 +17,7 @@ _LONG: Final = 200_000
 _CONTROL: Final = re.compile(r"\\u00[01][0-9a-f]")
 _BACKSLASH_OR_CONTROL: Final = re.compile(rf"\\\\|{_CONTROL.pattern}")
 _COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")|/\*.*?\*/|//[^\n]*|("|/\*)', re.DOTALL)
-"""The last group matches an unterminated string or comment."""
+"""Matches a string or a comment. The last group matches the start of an unterminated string or comment."""
 
 
 class ExactFloat(float):
@@ -75,7 +75,10 @@ def json_string(text: str) -> str:
 
 
 def miscased(text: str) -> str:
-    r"""Return a JSON text as earlier releases stored it: they took `\\u001f` for an escape, and wrote `\\u001F`."""
+    r"""Return a JSON text with the wrong escapes that earlier klamm releases stored.
+
+    They mistook the text after an escaped backslash for an escape, and so changed `\\u001f` to `\\u001F`.
+    """
     return _CONTROL.sub(_with_upper_case_digits, text)
 
 

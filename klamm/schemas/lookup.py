@@ -35,9 +35,12 @@ _Texts = tuple[str, str, tuple[tuple[str, str], ...]]
 """A cache key: a schema's type and text, and the names and texts of all its references."""
 
 SMALL_BYTES: Final = 16384
-"""Larger values are converted on a worker thread."""
+"""The maximum size of a value that is converted on the event loop. Larger values are converted on a worker thread."""
 _QUICK_ITEMS: Final = 1000
-"""Values that turn out to have more items also move to a worker thread. This many items take about 3 ms."""
+"""The maximum number of items in a value that is converted on the event loop, which takes about 3 ms.
+
+A value that turns out to have more items is converted on a worker thread.
+"""
 _STEP_ITEMS: Final = 100
 _PREFIX_BYTES: Final = {0: 5, 1: 17}
 _CACHED_MAX: Final = 500
@@ -155,7 +158,10 @@ class Schemas:
         return Form(schema, schema.codecs[indexes], b"" if header else start[:end])
 
     def with_id(self, schema_id: int, subject: str) -> Work[Schema]:
-        """Fetch a schema by id. Ids are per context, so `subject` selects one; see `_context_of`. Raises ValueError."""
+        """Fetch a schema by id. Raises ValueError.
+
+        Each context has its own ids, so `subject` is used to choose the context (see `_context_of`).
+        """
         if (schema := self._found.get((schema_id, subject))) is None:
             if self._registry is not None and not 0 <= schema_id < 1 << 31:
                 raise NoSchemaError(f"There is no schema with id {schema_id}")
@@ -256,8 +262,11 @@ class Schemas:
     def _context_of(self, schema_id: int, subject: str) -> Work[str]:
         """Choose the context in which to resolve a schema id.
 
-        A qualified subject names its context. Otherwise prefer the context where `subject` has the id, then one where
-        another subject of the same topic has it, then the first that has it at all.
+        A qualified `subject` names its context. For an unqualified subject, the order of preference is:
+
+        - a context in which `subject` has the id;
+        - a context in which another subject of the same topic has the id;
+        - the first context that has the id at all.
         """
         if subject.startswith(":."):
             return context_prefix(subject)

@@ -9,11 +9,17 @@ from klamm.tuples import NamedTuple
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s-]+={0,2}")
 NAME_LENGTH_MAX: Final = 1000
-"""The maximum length of a full name. Long namespaces are costly, because every type in them repeats them."""
+"""The maximum length of a full name. A long namespace is costly, because the name of each of its types repeats it."""
 CHANGES_MAX: Final = 1000
-"""The maximum number of changes to report. A reused type's changes repeat at each use, which can grow exponentially."""
+"""The maximum number of changes to report.
+
+A change in a reused type is reported at each use, so the number of changes can grow exponentially.
+"""
 STEPS_MAX: Final = 1_000_000
-"""The step limit for one comparison or one schema's validation. A 1 MiB schema takes up to half of it."""
+"""The maximum number of steps for one comparison, or for validating one schema.
+
+A 1 MiB schema needs up to half as many.
+"""
 
 
 class InvalidSchemaError(ValueError):

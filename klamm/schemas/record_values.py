@@ -30,7 +30,7 @@ _CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "me
 class Decoded(NamedTuple):
     """A deserialized key or value.
 
-    If `schema` is None, `content` is the raw bytes, and `error` says why if decoding failed.
+    If `schema` is None, `content` is the raw bytes. If that is because decoding failed, `error` has the reason.
     """
 
     content: Any
@@ -150,7 +150,10 @@ def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | No
 def _beside_header(
     schemas: Schemas, topic: str, part: str, record: NewRecord, form: Form
 ) -> Work[tuple[NewRecord, Form]]:
-    """Handle a schema id header. If it matches `form`, omit the prefix; otherwise drop the misleading header."""
+    """Reconcile a record's schema id header with `form`, and return the record and the form to use.
+
+    If the header names the same schema, the form loses its prefix. Otherwise the misleading header is removed.
+    """
     with suppress(ValueError):
         named = yield from schemas.of_record(topic, part, b"", record.headers)
         if named is not None and (named.schema[:3], named.codec.name) == (form.schema[:3], form.codec.name):

@@ -6,7 +6,7 @@ from typing import Final
 
 DEFAULT_CONTEXT: Final = "."
 GLOBAL_CONTEXT: Final = ".__GLOBAL"
-"""Its configuration and mode apply to all contexts that have none of their own."""
+"""The name of the global context. Its config and mode apply to all contexts that have none of their own."""
 ANY_CONTEXT: Final = ":*:"
 """The prefix of a subject that selects all contexts."""
 

@@ -63,7 +63,7 @@ def expected(wanted: str, value: Any) -> MismatchError:
 def whole_number(value: Any) -> int | None:
     """Convert an integral number such as 1, 1.0 or 1e3 to an int.
 
-    Returns None for other values and far beyond 64 bits.
+    Returns None for any other value, and for numbers that are far too large for 64 bits.
     """
     number = decimal_of(value) if isinstance(value, int | float) else None
     return None if number is None or number.adjusted() > 25 or number != number.to_integral_value() else int(number)

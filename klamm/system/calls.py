@@ -61,7 +61,10 @@ class System(Protocol):
     def unlock_file(self, fd: int, /) -> None: ...
 
     def is_locked(self, fd: int, /) -> bool:
-        """Return whether another process holds the file's lock, without making any other process's `lock_file` fail."""
+        """Return whether another process holds the file's lock.
+
+        The check never makes another process's `lock_file` fail.
+        """
 
     # -- memory, sockets and limits --
 
@@ -75,9 +78,10 @@ class System(Protocol):
         """Return the size of the physical memory in bytes."""
 
     def prepare_binding(self, unbound: socket.socket, is_shared: bool, /) -> None:
-        """Set socket options so that it can bind a port with only closing connections, but not one that is listening.
+        """Set a socket's options before it is bound.
 
-        Sockets with `is_shared` can bind the same port.
+        The socket can then bind a port that still has closing connections, but not a port on which another socket
+        listens. Sockets with `is_shared` can bind the same port.
         """
 
     def descriptor_limit(self) -> int:

@@ -20,9 +20,12 @@ from klamm.system.calls import SYSTEM
 T = TypeVar("T")
 
 USEFUL_MAX: Final = 1 << 20
-"""A higher limit is useless, and slows down programs that iterate over all possible descriptors."""
+"""The highest descriptor limit to ask for.
+
+More is useless, and slows down programs that iterate over all descriptors.
+"""
 OPEN_MAX: Final = 10_240
-"""The limit that every macOS allows. macOS may refuse a higher one even if the hard limit is infinite."""
+"""The descriptor limit that every macOS allows. macOS may refuse a higher one even if the hard limit is infinite."""
 _RESERVE_MAX: Final = 32
 _PAUSE_S: Final = 0.05
 _PAUSES_MAX: Final = 200
@@ -154,6 +157,7 @@ DESCRIPTORS: Final = Descriptors()
 importing: Final = DESCRIPTORS.lend
 """A context manager for imports that a running node cannot retry.
 
-`find_spec` frees the reserve for any import that needs it, but another thread may refill it first. `with importing():`
-prevents that. It takes up to 64 system calls, so keep it off the path of ordinary requests.
+`find_spec` frees the reserved descriptors for any import that needs them, but another thread may reserve them again
+before the import opens its file. `with importing():` prevents that. It takes up to 64 system calls, so keep it off the
+path of ordinary requests.
 """

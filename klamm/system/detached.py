@@ -1,7 +1,7 @@
-"""Starts a detached program that outlives its parent.
+"""Starts a detached program that outlives its parent. Failures raise OSError.
 
-The program locks its output file for its whole lifetime, which shows whether it is running. A stored process id could
-be missing after a kill, or be reused by another program. Failures raise OSError.
+The program locks its output file for its whole lifetime, so the lock shows whether it is running. A stored process id
+would be less reliable: it could be missing after a kill, or be reused by another program.
 """
 
 from __future__ import annotations

@@ -101,7 +101,10 @@ def _await_child() -> None:
 
 
 def _drop_sockets() -> None:
-    """Drop klamm's sockets in the child. Each descriptor is replaced, not closed, as its object will close it."""
+    """Drop klamm's sockets in a forked child.
+
+    Each descriptor is replaced instead of closed, because its socket object will close it later.
+    """
     _STATE.lock = threading.Lock()  # another thread may have held it
     inherited = [number for number, own in _STATE.sockets.items() if own.fileno() == number]
     if inherited:

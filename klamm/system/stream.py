@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 WRITE_BUFFER_BYTES: Final = 4 * 1024 * 1024
 _JOIN_BELOW_BYTES: Final = 65536
 _CHUNKS_MAX: Final = 256
-"""A system call accepts 1,024 chunks, and uvloop closes a connection that gets more than 2^20."""
+"""The maximum number of chunks to write at once.
+
+A system call accepts 1,024 chunks, and uvloop closes a connection that gets more than 2^20.
+"""
 _SMALL_CHUNK_BYTES: Final = 4096
 
 

@@ -25,22 +25,27 @@ from klamm.system.shared_process import keep_from_forks
 log = logging.getLogger(__name__)
 
 BACKLOG: Final = 511
-"""Connections that the system queues until they are accepted."""
+"""The maximum number of connections that the system queues until they are accepted."""
 HANDSHAKE_S: Final = 30.0
 """The timeout for the TLS handshake."""
 _ALERT_S: Final = 1.0
 """How long a client gets to read the TLS alert of a failed handshake."""
 _READS_AFTER_ALERT: Final = 16
 _ACCEPTS_PER_TURN: Final = 64
-"""The limit per event loop iteration, so that new clients do not delay existing ones."""
+"""The maximum number of connections accepted per event loop iteration, so that new clients do not delay
+existing ones.
+"""
 _PORT_ATTEMPTS: Final = 20
 _ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
-"""As in Java, a wildcard means IPv4 and IPv6."""
+"""The wildcard hosts. As in Java, each of them binds both IPv4 and IPv6."""
 _IPV4_LOOPBACK, _IPV6_LOOPBACK = "127.0.0.1", "::1"
 LOOPBACK_HOSTS: Final = (_IPV4_LOOPBACK, "localhost")
 """The hosts for which both 127.0.0.1 and ::1 are bound."""
 _IN_USE: Final = frozenset({errno.EADDRINUSE, errno.EACCES})
-"""Windows reports EACCES for a port that another program has bound exclusively."""
+"""The errors that mean a port is in use.
+
+Windows reports EACCES for a port that another program has bound exclusively.
+"""
 
 _RESERVED_DESCRIPTORS_MAX: Final = 4096
 _SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
@@ -184,7 +189,7 @@ class _Handshake:
     def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
         """Pretend to be an SSLContext, for uvloop's type check.
 
-        A subclass would create an OpenSSL context each time.
+        A real subclass of SSLContext would create an OpenSSL context for each connection.
         """
         return ssl.SSLContext
 

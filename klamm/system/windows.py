@@ -77,7 +77,10 @@ _POLL_S: Final = 0.02
 _OPEN_ATTEMPTS: Final = 50
 _LOCK_ATTEMPTS: Final = 5
 _SHORT_PATH_MAX: Final = 247
-"""Paths have at most 259 characters, and a directory's path must leave room for a short file name."""
+"""The maximum length of a path that needs no long-path prefix.
+
+Windows allows 259 characters, but a directory's path must leave room for a short file name.
+"""
 _DEVICE_NAME: Final = re.compile(r"\\(con|prn|aux|nul|com\d|lpt\d)(\.|\\|$)", re.IGNORECASE)
 _DESCRIPTORS_MAX: Final = 8192
 """The C runtime's descriptor limit. Sockets do not count."""
@@ -318,7 +321,10 @@ def resume(child: subprocess.Popen[bytes]) -> None:
 
 
 def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
-    """Poll the pipe. A blocking read would stall all other calls on the pipe, even those that load a library."""
+    """Watch a pipe by polling it.
+
+    A blocking read would stall all other calls on the pipe, even those that load a library.
+    """
     while _is_readable(fd):
         if ctypes.get_last_error() in _CANNOT_PEEK:
             threading.Thread(target=_copy_pipe, args=(loop, fd, on_data), name="klamm-parent", daemon=True).start()

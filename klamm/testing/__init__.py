@@ -30,7 +30,10 @@ engine_choice: dict[str, str] = {}
 reset_keeps: list[str] = []
 """The default for `reset`'s argument `keep`. The pytest plugin sets it."""
 watchers: list[Any] = []
-"""Listeners that each cluster notifies through `started`, `stopping`, `added` and `lacks`. The pytest plugin is one."""
+"""The listeners that each cluster notifies by calling their methods `started`, `stopping`, `added` and `lacks`.
+
+The pytest plugin registers such a listener.
+"""
 
 if TYPE_CHECKING:
     from klamm.control.results import Record

@@ -43,9 +43,12 @@ _SETTLE_PARTITION_S: Final = 0.05
 """The extra time allowed for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
 _CLIENT_ID: Final = "klamm-node-test"
-"""The client id of `Cluster`'s own requests. It marks them as a node's, so no fault rule applies to them."""
+"""The client id of `Cluster`'s own requests. It marks a request as a node's own, so no fault rule applies."""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
-"""With a lower limit on open files, the cluster runs in a child process so that it cannot exhaust the test's."""
+"""The minimum limit on open files for running a cluster in the test's process.
+
+With a lower limit, the cluster runs in a child process, so that it cannot use up the test's file descriptors.
+"""
 
 
 class overridable(Generic[R]):
@@ -602,10 +605,10 @@ _RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
 
 
 def _before_fork() -> None:
-    """Prepare the clusters of this process for a `reset()` in the child.
+    """Prepare the clusters of this process for a `reset()` in a forked child.
 
-    The hook of `concurrent.futures.thread` takes a lock that a cluster's event loop may need. That module is imported
-    first, so its hook runs after this one.
+    This hook must run before the fork hook of `concurrent.futures.thread`, which takes a lock that a cluster's event
+    loop may need. It does, because that module is imported first and these hooks run in reverse order.
     """
     if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
         return
@@ -654,5 +657,7 @@ def _patched_by_greenlets() -> set[str]:
 
 
 def _real_files(host: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
-    """Pause pyfakefs while the cluster's thread makes the standard library use files or start processes."""
+    """Pause pyfakefs during a block in which the cluster's thread uses files or starts processes through the standard
+    library.
+    """
     return fake_files.paused() if isinstance(host, ClusterThread) else contextlib.nullcontext()

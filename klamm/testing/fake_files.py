@@ -1,8 +1,9 @@
 """Keeps klamm on the real file system while pyfakefs replaces it for a test.
 
-A module that is first imported during such a test keeps the fake `os`, and pyfakefs unloads it afterwards, so its
-classes would exist twice. A running broker imports many modules lazily. Therefore all of klamm is imported beforehand,
-once. This happens only if a test really uses pyfakefs, because every pytest run imports it if it is installed.
+A module that is first imported during such a test keeps the fake `os`. pyfakefs also unloads that module afterwards, so
+its classes would exist twice. A running broker imports many modules lazily, so all of klamm is imported once
+beforehand. This happens only if a test really uses pyfakefs. It is not enough that pyfakefs is imported, because pytest
+always imports it if it is installed.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _OPEN_S: Final = 5.0
 _RESPONSE_S: Final = 30.0
-"""The time beyond a control's own timeout for which the child waits for the response."""
+"""How much longer than the control's own timeout the child waits for the response."""
 _urls: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", str]()
 
 

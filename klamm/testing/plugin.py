@@ -33,7 +33,7 @@ _USE_OWN: Final = "use the fixture klamm_cluster"
 
 
 class _InstalledModules:
-    """An import finder that takes klamm's modules before pytest's assertion rewriting does.
+    """An import finder that loads klamm's modules before pytest's assertion rewriting can.
 
     pytest rewrites the whole package of a plugin, so it would recompile the server instead of loading its bytecode.
     """
@@ -212,7 +212,9 @@ class _Watcher:
     def __init__(self, plugins: pytest.PytestPluginManager) -> None:
         self._plugins, self._sections = plugins, _Sections(self)
         self._running: dict[Cluster, int] = {}
-        """The running clusters, each with the start of the current test in ms, or 0 if the cluster started later."""
+        """The running clusters. Each maps to the current test's start time in ms, or to 0 if the cluster started during
+        the test.
+        """
         self._reports: list[str] = []
         """The reports of the clusters that the current test has stopped."""
         self._faults: list[Fault] = []
@@ -221,10 +223,13 @@ class _Watcher:
         """The rules to remove after the current test."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
-        """The number of fixtures with a wider scope that are being set up. Their rules belong to no single test."""
+        """The number of fixtures with a wider scope than one test that are being set up.
+
+        Their fault rules belong to no single test.
+        """
         self._has_tests = False
         self.skip_reason = ""
-        """The reason why the current test was skipped: something it needs that Kafka does not support."""
+        """The reason why the current test was skipped: it needs something that Apache Kafka does not support."""
 
     def lacks(self, reason: str) -> None:
         """Skip the current test because Kafka lacks a feature. Before collection there is nothing to skip."""

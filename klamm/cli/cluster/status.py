@@ -100,7 +100,10 @@ def show(
 
 
 def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: Remainder | None) -> str:
-    """Describe what a running hand-over still has to move, or else what each engine's nodes hold."""
+    """Describe the partitions and voters that a running hand-over still has to move.
+
+    If no hand-over is running (`left` is None), describe how many partitions and voters each engine's nodes have.
+    """
     from klamm.handover.members import counted, held_by, nodes_text
 
     def describe(held: Remainder) -> str:

@@ -150,7 +150,7 @@ def _delete(client: Client, args: argparse.Namespace) -> int:
 
 @contextmanager
 def _naming_members() -> Iterator[None]:
-    """Replace errors such as UNKNOWN_MEMBER_ID with one that names the cause: the group has active members."""
+    """Replace errors such as UNKNOWN_MEMBER_ID with an error that names the cause: the group has active members."""
     try:
         yield
     except KafkaError as error:

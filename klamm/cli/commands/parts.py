@@ -51,7 +51,10 @@ def registry_url(args: argparse.Namespace) -> str:
 
 
 def subcommands(parser: argparse.ArgumentParser, examples: str) -> Callable[..., argparse.ArgumentParser]:
-    """Set up subcommands, and return `add(names, function, help)`. `names` is the name and aliases, space-separated."""
+    """Set up subcommands, and return a function `add(names, function, help)` that adds one subcommand.
+
+    `names` is a string with the subcommand's name and its aliases, separated by spaces.
+    """
     parser.epilog = f"{EXIT_STATUS}\n\nexamples:\n{examples}"
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
 
@@ -138,7 +141,11 @@ def position(text: str) -> Position:
 
 
 def show(args: argparse.Namespace, rows: Sequence[Row], line: str | None = None) -> None:
-    """Print the rows as JSON with --json, else with the format string `line`, or as a table if that is None."""
+    """Print the rows.
+
+    With --json, they are printed as JSON. Otherwise each row is formatted with the format string `line`, or the rows
+    are printed as a table if `line` is None.
+    """
     if args.json:
         print(json.dumps(rows, indent=1))
     elif line is None:

@@ -159,7 +159,7 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
 def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewRecord | None]:
     """Return a function that builds a record from a line's key (or None) and the rest of the line.
 
-    Raises ValueError for invalid options. The returned function raises it for an invalid line.
+    Raises ValueError for invalid options. The returned function raises ValueError for an invalid line.
     """
     if url := registry_url(args):
         from klamm.cli.commands.schema_input import SchemaInput

@@ -15,7 +15,10 @@ from klamm.schemas.lookup import Schemas
 _PREFIX: Final = "schema.registry."
 _UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
 _CACHED_S: Final = 1.0
-"""How long schemas are cached. An id can be reused for another schema, or appear in a new context."""
+"""How long schemas are cached.
+
+The time is short, because an id can be reused for another schema, or appear in a new context.
+"""
 
 
 class RegistryClient:

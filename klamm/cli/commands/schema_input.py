@@ -34,7 +34,7 @@ class SchemaInput:
         self._chosen: dict[str, Form | None] = {}
         """The schemas selected by options, for "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
-        """The latest schemas of the topic's subjects, used where no option selects one."""
+        """The latest key and value schemas of the topic. They are used if no option selects a schema."""
         for part in PARTS:
             text, message = getattr(args, f"{part}_schema"), getattr(args, f"{part}_message") or ""
             try:
@@ -84,7 +84,8 @@ class SchemaInput:
     def _check_has_schema(self) -> None:
         """Raise ValueError if --registry was given but the topic has no schema.
 
-        KLAMM_REGISTRY does not require a schema, because it applies to all topics.
+        A registry from the environment variable KLAMM_REGISTRY does not require a schema, because that variable applies
+        to all topics.
         """
         if self._args.registry and not self._forms:
             subject = f"{self._args.topic}-value"

@@ -43,7 +43,7 @@ OPTIONS: Final = {
     "max-block-ms": ("MS", "how long to wait for the topic (default: 60000)"),
 }
 _LINE_END: Final = rb"\r\n|\r(?!\Z)|\n"
-r"""A \r at the end of a chunk is not a line end yet, because \n may follow."""
+r"""The regex for a line end. A \r at the end of a chunk does not match yet, because \n may follow in the next chunk."""
 
 
 @dataclass
@@ -144,7 +144,7 @@ def _settings(args: argparse.Namespace) -> tuple[int, int]:
 
 
 def _prompted() -> Iterator[bytes]:
-    """Yield standard input in chunks, and print a prompt before each if it is a terminal."""
+    """Yield standard input in chunks. If standard input is a terminal, print a prompt before each chunk."""
     prompt = ">" if sys.stdin.isatty() else ""
     print(prompt, end="", flush=True)
     for chunk in input_chunks():

@@ -121,7 +121,10 @@ def _list(client: Client, args: argparse.Namespace) -> None:
 
 
 def _checked(kind: str, given: str | None, known: Sequence[str]) -> set[str]:
-    """Parse a comma-separated --state or --type filter into lower-case values (empty: all). Raises ToolError."""
+    """Parse a comma-separated --state or --type filter into lower-case values. Raises ToolError.
+
+    An empty result means that nothing is filtered out.
+    """
     values = {entry.strip().lower() for entry in (given or "").split(",") if entry.strip()}
     if values - {value.lower() for value in known}:
         raise ToolError(f"Invalid {kind} list '{given}'. Valid {kind}s are: {', '.join(known)}")

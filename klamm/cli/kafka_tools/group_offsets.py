@@ -34,7 +34,11 @@ _DURATION: Final = r"P(?!$)(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\
 
 
 def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[str]) -> None:
-    """Run `--reset-offsets`. Raises ToolError for invalid options, and KafkaError where Kafka's tool exits with 0."""
+    """Run `--reset-offsets`.
+
+    Raises ToolError for invalid options. Raises KafkaError for the failures after which Kafka's tool still exits with
+    status 0.
+    """
     rows = []
     for group_id in group_ids:
         state, committed = _state(client, group_id)

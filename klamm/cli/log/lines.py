@@ -22,7 +22,10 @@ def fact_lines(fact: _Fact) -> Iterator[str]:
 
 
 def time_text(timestamp: int) -> str:
-    """Format a millisecond timestamp as ISO 8601 in UTC. Returns '-' for -1, and the number for an invalid date."""
+    """Format a millisecond timestamp as ISO 8601 in UTC.
+
+    The timestamp -1 is shown as '-', and a timestamp that is not a valid date is shown as a number.
+    """
     if timestamp < 0:
         return "-" if timestamp == -1 else str(timestamp)
     try:

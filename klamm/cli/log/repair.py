@@ -113,7 +113,7 @@ def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> i
 def _finish(
     args: argparse.Namespace, reading: ReadOnlyDisk, paths: Sequence[str], actions: Actions, bad: list[Finding]
 ) -> int:
-    """Check again and print the result. Returns the exit status."""
+    """Verify the files again after the repair, and print the result. Returns the exit status."""
     from klamm.cli.log.verify import check, finding_lines
 
     left = bad

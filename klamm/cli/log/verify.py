@@ -88,7 +88,10 @@ def check(
     *,
     has_lock: bool = False,
 ) -> tuple[list[DirectoryChecked], StorageChecked | None]:
-    """Check data directories with their metadata, and single partitions without it. Raises OSError."""
+    """Check each path. Raises OSError.
+
+    A data directory is also checked against its metadata. A single partition directory is checked without metadata.
+    """
     from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
     from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition

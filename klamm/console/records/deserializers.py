@@ -27,7 +27,7 @@ Mark = dict[str, str]
 """An extra row field, `transaction`, for a record that is aborted or not yet committed. Empty for other records."""
 
 CUT_CHARACTERS: Final = 4000
-"""Record lists truncate keys and values to this length. `/api/record` returns them in full."""
+"""The length to which record lists truncate keys and values. `/api/record` returns them in full."""
 NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "double": ">d"}
 """The `struct` formats of Kafka's numeric serializers."""
 DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
@@ -37,7 +37,7 @@ _OPENING: Final = re.compile(r"\s*+[{\[]")
 _BINARY: Final = (b"\0", b"\xff")
 """First bytes that suggest binary data: the magic byte of a value with a schema, or the high byte of a number."""
 _LARGE_BYTES: Final = 50_000
-"""JSON of this size takes a few ms to parse. Anything larger is parsed on a worker thread."""
+"""The size above which JSON is parsed on a worker thread. Parsing this much takes a few milliseconds."""
 _UNKNOWN: Final = object()
 
 

@@ -34,7 +34,7 @@ Json = dict[str, Any]
 _COPIES_MAX: Final = 100_000
 _SENT_RECORDS: Final = 2000
 _SENT_BYTES: Final = 4 * 1024 * 1024
-"""Copies are sent in chunks of at most this many records or bytes."""
+"""The maximum size of one chunk when many copies of a record are sent. `_SENT_RECORDS` limits its number of records."""
 _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50

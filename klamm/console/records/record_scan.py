@@ -32,11 +32,16 @@ _SPAN, _SPAN_MAX = 50, 5000
 _ROWS_PER_STEP: Final = 200
 _ALL: Final = 1 << 62
 _FEW_PARTITIONS: Final = 20
-"""With more partitions, each one's next timestamp is looked up first, so that most need not be read."""
+"""The number of partitions above which a scan first looks up each partition's next timestamp.
+
+Most partitions then do not have to be read.
+"""
 
 
 class ScanQuery(NamedTuple):
-    """What to scan. `newest` scans backwards from the end; other scans start at `offset`, `time_ms` or the
+    """What to scan.
+
+    With `newest`, the scan runs backwards from the end. Otherwise it starts at `offset`, at `time_ms`, or at the
     beginning.
     """
 
@@ -59,7 +64,10 @@ class _Lane:
     def __init__(self, index: int, low: int, high: int) -> None:
         self.index, self.low, self.high, self.span = index, low, high, _SPAN
         self.bound: float = float("-inf")
-        """A lower bound for the sort keys of the unread records: a timestamp, negated if the newest come first."""
+        """A lower bound for the sort keys of the unread records.
+
+        A record's sort key is its timestamp, which is negated if the newest records come first.
+        """
 
 
 class RecordScan:
@@ -181,7 +189,8 @@ class RecordScan:
     def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
         """Add a batch's matching records to `matches`.
 
-        Returns the timestamp that bounds the partition's unread records.
+        Returns the timestamp of the examined record that is next to the partition's unread range, or None if no record
+        was examined.
         """
         test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
         most = _ALL if self._query.newest else self._query.limit

@@ -25,7 +25,7 @@ Json = dict[str, Any]
 
 _PER_STEP: Final = 200
 _OFFSETS_MAX: Final = 20_000
-"""If a round has more new records than this, only the latest are examined."""
+"""The maximum number of new records that are examined in one round. If there are more, the oldest are skipped."""
 _FETCH_BYTES: Final = 512 * 1024
 
 

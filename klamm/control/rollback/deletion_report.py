@@ -18,10 +18,10 @@ _NAMES_MAX: Final = 10
 def report_deletion(
     call: ControlCall, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
 ) -> results.Deletion:
-    """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
+    """Log what a control has deleted, and return the same information as its result.
 
-    `aborted` has the transactional ids of aborted transactions.
-    An example of the text: "reset of cluster q1Sh has deleted 2 topics (orders, refunds) and 0 groups".
+    `deleted` has the deleted names by kind, such as `topics`. `aborted` has the transactional ids of aborted
+    transactions. An example of the text: "reset of cluster q1Sh has deleted 2 topics (orders, refunds) and 0 groups".
     """
     names = {kind: sorted(each) for kind, each in deleted.items()}
     parts = [_counted(kind, each) for kind, each in names.items()] + [besides] * bool(besides)

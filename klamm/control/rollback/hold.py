@@ -1,4 +1,4 @@
-"""Holds client requests while `reset` or `restore` runs, so that clients see the control as a single step."""
+"""Pauses client requests while `reset` or `restore` runs, so that clients see the control as a single step."""
 
 from __future__ import annotations
 
@@ -17,17 +17,23 @@ if TYPE_CHECKING:
 
 _REASON: Final = "control"
 _RELEASE_S: Final = 2.0
-"""How long a failed control waits for a stalled node. The node still releases its held requests when it resumes."""
+"""How long a control waits at its end for the nodes to resume the paused requests.
+
+A stalled node that misses this timeout still resumes its requests later.
+"""
 
 
 async def hold_requests(call: ControlCall, api_keys: Collection[int] | None) -> None:
-    """Hold client requests of these APIs (None: all) on every broker, and release all other held requests."""
+    """On every broker, pause client requests of these APIs, and resume those of all other APIs.
+
+    None pauses all APIs.
+    """
     await call.cluster.repeat("hold", _hold, api_keys)
 
 
 @contextlib.asynccontextmanager
 async def released_at_exit(call: ControlCall) -> AsyncIterator[None]:
-    """Release all held requests when the block exits, also if the control fails."""
+    """Resume all paused client requests when the block exits, even if the control fails."""
     try:
         yield
     finally:
@@ -38,7 +44,10 @@ async def released_at_exit(call: ControlCall) -> AsyncIterator[None]:
 
 @per_engine(lambda engine: engine.hold)
 def _hold(context: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
-    """Hold client requests of these APIs (None: all). Unless all are held, allow new transactions again."""
+    """Pause client requests of these APIs, or of all APIs if `api_keys` is None.
+
+    If `api_keys` is not None, this also allows new transactions again.
+    """
     faults = faults_of(context.broker)
     if api_keys is None or api_keys:
         faults.hold_clients(_REASON, api_keys)

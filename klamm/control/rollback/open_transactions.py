@@ -1,4 +1,7 @@
-"""Ends the open transactions before a control: their producers get time to commit, and the rest can be aborted."""
+"""Ends the open transactions before a control runs.
+
+Producers first get time to commit. The transactions that are still open can then be aborted.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +25,8 @@ GRACE_MS: Final = 1000
 async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: float) -> None:
     """Stop new transactions from beginning, and give the open ones time to commit or abort.
 
-    Waits for at most `limit_ms`, and not for transactions older than `max_age_ms`. A producer that tries to begin a
-    transaction gets CONCURRENT_TRANSACTIONS, which all clients retry, until the control releases its held requests.
+    Waits for at most `limit_ms`, and ignores transactions older than `max_age_ms`. Until the control resumes client
+    requests, a producer that tries to begin a transaction gets CONCURRENT_TRANSACTIONS, which all clients retry.
     """
     clock = call.cluster.clock
     deadline_ms = clock.monotonic_ms() + limit_ms
@@ -64,7 +67,10 @@ def _pause_transactions(context: NodeContext) -> dict[str, float]:
 
 
 def _abort_transactions(context: NodeContext) -> None:
-    """Abort all open transactions. The transactional ids are kept, so that producers without one are not fenced."""
+    """Abort all open transactions.
+
+    The transactional ids are not deleted, so that producers without an open transaction are not fenced.
+    """
     if not context.broker.has_transactions:
         return
     runtime, pending = context.broker.transactions.runtime, []

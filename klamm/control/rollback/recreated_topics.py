@@ -43,7 +43,9 @@ async def remember_topics(call: ControlCall, declared: Mapping[str, int]) -> Non
 
 
 async def continue_epochs(call: ControlCall, highest: Mapping[str, int]) -> None:
-    """Make the next topic with each of these names begin above the given leader epoch."""
+    """Make the leader epochs of recreated topics start above `highest`, which maps topic names to their
+    former epochs.
+    """
     for node in call.running:
         await call.run_on(node, _keep_epochs, highest)
 

@@ -63,9 +63,9 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
 
 
 def held_for_members(seed: Seed) -> list[int]:
-    """Return the APIs that stay held while members rejoin.
+    """Return the APIs whose requests stay paused while group members rejoin.
 
-    With seed records, ListOffsets is held too, so that a consumer at `latest` starts after those records.
+    If the seed has records, ListOffsets is paused too, so that a consumer at `latest` starts after those records.
     """
     return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
 
@@ -100,9 +100,9 @@ async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
 
 
 async def _dissolve_groups(call: ControlCall, done: set[str]) -> None:
-    """Expel the members of all groups and delete the groups, skipping those in `done`.
+    """Expel the members of all groups and delete the groups, skipping the groups in `done`.
 
-    A retry must not repeat a group, because members that have already rejoined belong to the next test.
+    A retry must not process a group twice, because members that have already rejoined belong to the next test.
     """
     for node in call.brokers:
         has_members = await call.run_on(node, _groups)
@@ -160,7 +160,10 @@ def _dissolve(context: NodeContext, group_id: str) -> Work[None]:
 
 
 def _check_aware(context: NodeContext, held_ms: float) -> None:
-    """Raise NotYet until the expelled members have noticed. Until then, they keep reading from their old positions."""
+    """Raise NotYet until the expelled members have noticed their removal.
+
+    Until then, they keep reading from their old positions.
+    """
     for group_id, member_id in context.singleton(MemberTracker).unaware(held_ms):
         raise NotYet(
             f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"

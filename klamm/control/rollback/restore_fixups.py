@@ -49,7 +49,10 @@ if TYPE_CHECKING:
 _RECORDS_PER_BATCH: Final = 1000
 _BY_POSITION: Final = ("Fetch", "OffsetForLeaderEpoch")
 _JOIN_MS: Final = 1000
-"""How long to wait for an expelled member to rejoin once it has noticed. Some rejoin only at the next poll."""
+"""How long to wait for an expelled member to rejoin after it has noticed its removal.
+
+Some clients rejoin only at their next poll.
+"""
 _EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
 
 
@@ -70,10 +73,11 @@ def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
 
 
 def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: MetadataImage) -> None:
-    """Raise `epochs` to the highest leader epochs that clients may have seen, by topic name and partition.
+    """Increase `epochs`, in place, to the highest leader epochs that clients may have seen.
 
-    Clients know topics by name, even if the topic id has changed. The last epoch of a topic that was deleted after the
-    snapshot is unknown, but it rose at most once per metadata record.
+    The keys are topic names and partitions, because clients know a topic by name even if its id has changed. If a topic
+    was deleted after the snapshot, its last epoch is unknown. An upper bound is used instead: an epoch rises at most
+    once per metadata record.
     """
     for image, is_past in ((now, False), (wanted, True)):
         for topic_id, topic in image.topics.by_id.items():
@@ -106,7 +110,10 @@ async def continue_metadata(
 def _write_metadata(
     context: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
-    """If this node is the active controller, write the records, and return True."""
+    """Write the producer id counter, leaders and epochs, if this node is the active controller.
+
+    Return whether it is.
+    """
     metadata = context.broker.metadata
     if not metadata.is_active:
         return False
@@ -181,14 +188,19 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 
 
 class FormerMembers:
-    """The group members that were alive before a restore. It observes their requests on all brokers afterwards."""
+    """The group members that were alive before a restore.
+
+    After the restore, it observes their requests on all brokers.
+    """
 
     def __init__(
         self, intervals_ms: Mapping[MemberKey, float], topics: Mapping[str, int], groups: Collection[str]
     ) -> None:
-        """`intervals_ms` has each member's heartbeat interval, and `topics` the partition counts of their topics.
+        """Remember the members.
 
-        `groups` has all groups that may have members, including members that are disconnected at the moment.
+        - `intervals_ms` has each member's heartbeat interval.
+        - `topics` has the partition counts of the topics that the members read.
+        - `groups` has all groups that may have members, including members that are disconnected at the moment.
         """
         self._intervals_ms, self._topics, self._groups = intervals_ms, dict(topics), groups
         self._unaware = set(intervals_ms)
@@ -207,10 +219,10 @@ class FormerMembers:
 
     @contextlib.asynccontextmanager
     async def expelled(self, call: ControlCall) -> AsyncIterator[None]:
-        """Expel all members, and refuse fetches inside the block, or members would continue from their old positions.
+        """Expel all members, and refuse fetches inside the block.
 
-        Fetches get an error instead of being held, because a held fetch would block a FindCoordinator request behind it
-        on the same connection.
+        Without that, members would continue from their old positions. Fetches get an error instead of being paused,
+        because a paused fetch would block a FindCoordinator request behind it on the same connection.
         """
         if self._unaware:
             await _await_coordinators(call, GROUP_METADATA_TOPIC)
@@ -257,7 +269,7 @@ class FormerMembers:
         return context.api_key in MEMBER_APIS
 
     def began(self, call: Call) -> None:
-        """Only responses matter."""
+        """Do nothing, because this observer only needs the responses."""
 
     def ended(self, call: Call, response: Message | None) -> None:
         request: Any = call.request

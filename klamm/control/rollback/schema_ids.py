@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 async def reserve_schema_ids(call: ControlCall) -> None:
-    """Reserve the ids of all schemas on all brokers, including those that start later. Call it while clients are held.
+    """Reserve the ids of all schemas on all brokers, including brokers that start later.
 
-    If the only replica of `_schemas` is on a stopped broker, the ids are unknown and cannot be reserved.
+    Call this while client requests are paused. If the only replica of `_schemas` is on a stopped broker, the ids are
+    unknown and cannot be reserved.
     """
 
     async def read() -> list[ReservedIds]:

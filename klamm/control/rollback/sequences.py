@@ -33,11 +33,14 @@ ByTopic: TypeAlias = dict[str, dict[int, LastSequences]]
 """Topic name -> partition index -> sequences."""
 
 _KEPT_MAX: Final = 1000
-"""The maximum number of producers per partition, and of missing topics, to carry over. The newest are kept."""
+"""The maximum number of producers per partition whose sequences are kept across a control.
+
+The same limit applies to the number of topics that do not exist at the moment. In both cases the newest are kept.
+"""
 
 
 class _Carried(NamedTuple):
-    """The sequences that a control has given to existing partitions at `time_ms`.
+    """The producer sequences that a `reset` or `restore` has set in the existing partitions, at the time `time_ms`.
 
     `restored_offsets` has the end offset of each partition in the snapshot, and is empty after a reset.
     """
@@ -48,7 +51,11 @@ class _Carried(NamedTuple):
 
 
 class BrokerSequences:
-    """Gives the carried sequences to each partition that this broker leads, and reads them for the next control."""
+    """Preserves the sequence numbers of idempotent producers on one broker.
+
+    It sets the sequences from before the last `reset` or `restore` in each partition that this broker leads. It also
+    reads the current sequences for the next such control.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
@@ -60,9 +67,10 @@ class BrokerSequences:
         broker.replicas.on_leadership(self._on_leadership)
 
     def watch(self) -> None:
-        """Keep the producer state of all replicas, so that `read` works after they are deleted or the node is killed.
+        """Keep references to the producer state of all replicas, for a later `read`.
 
-        Reading only then includes the batches that were still being appended when the control began.
+        `read` then works even after the replicas are deleted or the node is killed. Reading that late also covers the
+        batches that were still being appended when the control began.
         """
         if self._watched:  # the previous control failed before it carried them over
             self._missing = self.read()
@@ -92,16 +100,17 @@ class BrokerSequences:
         self.carry(self._carried)
 
     def _adopt(self, image: MetadataImage, names: Iterable[str]) -> None:
-        """Move the sequences of the topics that now exist from their name to their topic id."""
+        """For each named topic that now exists, store its kept sequences under its topic id instead of its name."""
         for name in names:
             if name in self._missing and (topic := image.topics.by_name.get(name)) is not None:
                 for index, sequences in self._missing.pop(name).items():
                     self._carried.sequences.setdefault((topic.topic_id, index), sequences)
 
     def _former(self, key: PartitionKey) -> LastSequences:
-        """Return the carried sequences of a partition, unless producer.id.expiration.ms has passed since then.
+        """Return the sequences that a partition had before the last `reset` or `restore`.
 
-        After that time a producer may have written further batches that the partition has forgotten.
+        They expire after producer.id.expiration.ms. By then, a producer may have written further batches that the
+        partition has forgotten.
         """
         broker = self._broker
         expiration_ms = next(iter(broker.log_dirs.directories)).producer_id_expiration_ms
@@ -134,9 +143,10 @@ def merged(parts: Iterable[ByTopic]) -> ByTopic:
 
 
 async def carry_over(call: ControlCall, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
-    """Give `sequences` to the topics with their names: now if a topic exists, and otherwise when it is created.
+    """Set `sequences` in the topics of the same names: now if a topic exists, and otherwise when it is created.
 
-    Call this while clients are held. A broker that restarts gets only the sequences of the topics that exist now.
+    Call this while client requests are paused. A broker that restarts gets only the sequences of the topics that exist
+    now.
     """
     topic_ids = await call.retry(lambda: call.run_on_any_broker(_topic_ids))
     sequences = {name: {index: _newest(each) for index, each in topic.items()} for name, topic in sequences.items()}

@@ -40,7 +40,10 @@ if TYPE_CHECKING:
 
 
 class NodeInMemory(ControlledNode, Protocol):
-    """The further attributes of a `NodeInProcess` that snapshots need. `node` is the server of its latest run."""
+    """A `ControlledNode` with the additional attributes of `NodeInProcess` that snapshots need.
+
+    `node` is the server object of the latest run.
+    """
 
     disk: MemoryDisk
     node: Server
@@ -130,9 +133,10 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
 
 
 async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:
-    """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
+    """Start the stopped nodes with their current data.
 
-    Client requests are held, so transactions that the outage has left open cannot finish. They are aborted.
+    Some producer sequences, epochs, members and schema ids may be known only to these nodes. Transactions that the
+    outage has left open are aborted, because they cannot finish while client requests are paused.
     """
     call.waits_for("the stopped nodes are starting")
     await _start_all(call.cluster, stopped)

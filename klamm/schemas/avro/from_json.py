@@ -18,7 +18,7 @@ Decimals = Literal["number", "bytes", "either"]
 
 _BITS: Final = {"int": 31, "long": 63}
 BRANCH: Final = "branch"
-"""In the schemas for fastavro, each union branch is wrapped in a record with this single field."""
+"""The name of the only field of the record that wraps each union branch in the schemas given to fastavro."""
 
 
 def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
@@ -144,7 +144,9 @@ def _fits(schema: AvroSchema, value: Any, decimals: Decimals, is_lenient: bool) 
 
 
 def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: bool) -> Any:
-    """Convert a scalar. `is_lenient` also accepts forms that another branch would match better, such as a date as a
+    """Convert a scalar value.
+
+    With `is_lenient`, this also accepts forms that another union branch would match better, such as a date given as a
     string.
     """
     kind, meaning = schema.type_name, logical.logical_type(schema) if schema.props else ""
@@ -196,7 +198,10 @@ def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, 
 
 @cache
 def _warn_of_digits() -> None:
-    """Warn once for each process, and without the value, which may be private."""
+    """Warn that a string of digits was read as a decimal's bytes.
+
+    The warning is logged once per process, and omits the value, which may be private.
+    """
     log.warning(
         "an Avro decimal was sent as a string of digits, and is read as its bytes, as Confluent's REST Proxy does: "
         'with a scale of 2, "12" is 125.94. To send the amount 12, use the number 12 or the string "12.00". '

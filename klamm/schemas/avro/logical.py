@@ -58,9 +58,9 @@ def shown_decimal(schema: AvroSchema, data: bytes) -> str | int:
 
 
 def is_decimal_bytes(schema: AvroSchema, text: str) -> bool:
-    """Return whether a string is a decimal in Avro's JSON encoding (one character per byte).
+    """Return whether a string is a decimal in Avro's JSON encoding, which has one character per byte.
 
-    `12.34` counts as a number.
+    A string with a decimal point, such as `12.34`, is taken to be a number instead.
     """
     if len(text) > DIGITS_MAX or _WITH_POINT.fullmatch(text) or any(char > "\xff" for char in text):
         return False

@@ -19,7 +19,7 @@ _LOGICAL_TYPES: Final = {
 }
 _FIXED_SIZES: Final = {"uuid": 16, "duration": 12}
 _DOUBLE_END: Final = 1 << 1023
-"""Larger integers can overflow `float`."""
+"""The magnitude from which a default is no longer converted to `float`, because the conversion could overflow."""
 _FLOAT_MAX: Final = 3.4028234e38
 
 
@@ -54,8 +54,8 @@ def keeps_default(schema: AvroSchema, value: Any) -> bool:
 def normal_default(schema: AvroSchema, value: Any, former: Defaults | None = None) -> Any:
     """Convert the numbers in a default to the field's type: for a double, 1 becomes 1.0.
 
-    `former` selects the behavior for `ParsedSchema.former_text`: a union uses the matching branch, and floats keep
-    their digits.
+    If `former` is given, the conversion is the one for `ParsedSchema.former_text`: a union uses the branch that matches
+    the value, and floats keep their digits.
     """
     if former is None:
         schema = _first(schema)

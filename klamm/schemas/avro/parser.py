@@ -19,7 +19,7 @@ _FIELD_PROPERTIES: Final = frozenset({"default", "doc", "name", "order", "type",
 _ORDERS: Final = ("ascending", "descending", "ignore")
 _DEPTH_MAX: Final = 200
 _PRIMITIVE_SCHEMAS: Final = {name: AvroSchema(name) for name in PRIMITIVES}
-"""Shared instances, since most types in a schema are primitives."""
+"""One shared instance of each primitive type, because most types in a schema are primitives."""
 
 
 def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new: bool = False) -> AvroSchema:

@@ -46,7 +46,7 @@ class AvroCodec:
         self._schema, self.name = schema, schema.full_name if schema.type_name in NAMED else ""
         self._layouts = {form: fastavro.parse_schema(_Layout(form).of(schema)) for form in (False, True)}
         self._is_bare = schema.type_name == "bytes"
-        """Confluent's serializers write a top-level `bytes` value without a length prefix."""
+        """Whether the schema is just `bytes`. Confluent's serializers write such a value without a length prefix."""
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         if self._is_bare:

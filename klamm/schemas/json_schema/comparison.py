@@ -35,12 +35,15 @@ class Comparison:
     def __init__(self, *, is_lenient: bool) -> None:
         self._allowed = LENIENT if is_lenient else frozenset[str]()
         self._compatible: dict[tuple[int, int], tuple[Node, Node]] = {}
-        """Pairs that are compatible or still being compared.
+        """The pairs of nodes that are compatible or still being compared.
 
-        Holding the nodes prevents their `id()`s from being reused.
+        The values keep the nodes alive, so that their `id()`s are not reused.
         """
         self._breaking: dict[tuple[int, int], tuple[Node, Node, int, list[Change]]] = {}
-        """Incompatible pairs, with the length of the path at which they were compared, and their changes."""
+        """The incompatible pairs of nodes.
+
+        Each has the length of the path at which it was compared, and its breaking changes.
+        """
         self._work = StepCounter()
         self._numbers: dict[Hashable, int] = {}
         self._number_of: dict[int, int] = {}

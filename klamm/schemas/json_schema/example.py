@@ -20,7 +20,7 @@ _FORMATS: Final = {
     "uuid": "00000000-0000-0000-0000-000000000000",
 }
 _LEVELS: Final = 4
-"""Objects that are nested more deeply get only their required properties."""
+"""The nesting depth beyond which example objects get only their required properties."""
 
 
 def example(schema: Any, resolver: Any, level: int = 0) -> Any:

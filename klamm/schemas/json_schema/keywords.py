@@ -115,7 +115,7 @@ _TEXTS: Final = (
     ("REMOVED", _MISSING),
     ("CHANGED", "A type at path '{path}' is different between the {new} schema and the {old} schema"),
 )
-"""(suffix of the change's kind, message). The first match wins."""
+"""The message for each kind of change, as (suffix of the kind, message) pairs. The first match wins."""
 
 
 _SPECIAL: Final = {"DEPENDENCY_SCHEMA_ADDED": _MISSING, "SUM_TYPE_NARROWED": _FEWER}

@@ -17,7 +17,11 @@ def matches_all(guesses: Sequence[Sequence[int]], count: int, fits: Callable[[in
     for start in range(len(guesses)):
         # Breadth-first search for an augmenting path.
         wanted_by: dict[int, tuple[int, int]] = {}
-        """Right item -> (the left item that would take it, the right item which that left item would give up)."""
+        """The search path of the matching.
+
+        It maps a right item to the left item that would take it, and to the right item that this left item would give
+        up in exchange.
+        """
         waiting, partner = deque([(start, -1)]), None
         while waiting:
             left, own = waiting.popleft()

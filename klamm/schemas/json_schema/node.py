@@ -13,7 +13,7 @@ from urllib.parse import unquote, urljoin
 from klamm.schemas.parsed import InvalidSchemaError
 
 _ID_LENGTH_MAX: Final = 10_000
-"""`$id` is truncated to this length, because it is joined with every reference."""
+"""The length to which `$id` is truncated. A long `$id` is costly, because it is joined with every reference."""
 CRITERIA: Final = ("allOf", "anyOf", "oneOf")
 _KEYWORDS: Final = {
     "array": frozenset({"items", "prefixItems", "additionalItems", "minItems", "maxItems", "uniqueItems", "contains"}),

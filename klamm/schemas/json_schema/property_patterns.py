@@ -18,7 +18,10 @@ _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000
 """The maximum size of an automaton, which is compiled and run without yielding."""
 _STEPS_MAX: Final = 500_000
-"""`re` takes at most 10 ms for this many steps, during which it holds the GIL."""
+"""The maximum number of steps that a match with `re` may need.
+
+That takes at most 10 ms, during which `re` holds the GIL.
+"""
 
 
 def matches(pattern: str, name: str) -> bool:

@@ -40,7 +40,10 @@ _REPEATS_MAX: Final = 20_000
 _MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
 _DIGITS_MAX: Final = 1000
 _MISPLACED: Final = (TypeError, AttributeError, UnknownType)
-"""What the libraries raise for a keyword that is invalid in the schema's draft. Imported schemas can contain these."""
+"""The exceptions that the libraries raise for a keyword that is invalid in the schema's draft.
+
+Imported schemas can contain such keywords.
+"""
 
 
 class JsonSchemaCodec:
@@ -117,8 +120,9 @@ def _is_risky(pattern: str) -> bool:
 
 
 def _prepared(tree: Any, ignored: str) -> Any:
-    """Copy a schema without the keyword `ignored`, and without `$schema`, which would select an unbudgeted
-    validator.
+    """Copy a schema without the keyword `ignored` and without `$schema`.
+
+    `$schema` would make the library switch to a validator that does not charge the budget.
     """
     if isinstance(tree, list):
         return _List(_prepared(item, ignored) for item in tree)
@@ -164,7 +168,10 @@ def _counting(draft: Any) -> Any:
 def _counted(
     is_shallow: bool, check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any
 ) -> list[Any]:
-    """Check one keyword against the budget, and return at most its first error."""
+    """Validate a value against one keyword, and charge the budget for that.
+
+    Returns a list with at most the first error.
+    """
     sizes = (len(each) for each in (wanted, value) if isinstance(each, dict | list) and not is_shallow)
     spend(_KEYWORD_ITEMS + sum(sizes) // 2 + (len(value) // CHARACTERS_PER_ITEM if isinstance(value, str) else 0))
     enter(_KEYWORD_LEVELS)

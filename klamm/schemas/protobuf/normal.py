@@ -145,7 +145,8 @@ class _Form:
     def _options(self, options: Sequence[Option], scope: str) -> list[Option]:
         """Sort and normalize options.
 
-        A known custom option gets its full name, and is merged into one unless it is repeated.
+        A known custom option gets its full name. If it occurs several times and is not a repeated field, its values are
+        merged.
         """
         rows = []
         for option in options:

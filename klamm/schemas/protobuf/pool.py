@@ -80,9 +80,9 @@ class _Loader:
             self.package(item.file)
 
     def package(self, file: File) -> str:
-        """Return a file's package in the pool.
+        """Return a file's package name in the pool.
 
-        If its types clash with another file's, it gets a unique hidden package.
+        If the file's types clash with those of another file, the file gets a unique hidden package.
         """
         if id(file) not in self._packages:
             package = file.package

@@ -29,7 +29,10 @@ _WORD: Final = re.compile(r"[\w.+-]+", re.ASCII)
 _QUOTED_WORD: Final = re.compile(r'"\w+"', re.ASCII)
 _SPECIAL: Final = ("default", "json_name")
 _LENGTH_MAX: Final = 1 << 25
-"""The maximum length of a block. In deeply nested files, indentation can make the text a hundred times longer."""
+"""The maximum length of a printed block.
+
+In deeply nested files, indentation can make the printed text a hundred times longer than the source.
+"""
 
 
 def proto_text(file: File, *, is_normal: bool = False, is_former: bool = False) -> str:
@@ -153,9 +156,9 @@ class _Printer:
         return f"{option.name} = {text}"
 
     def _special(self, value: str, kind: str) -> str:
-        """Format a `default` or `json_name`.
+        """Format the value of the option `default` or `json_name`.
 
-        Confluent quotes only strings; klamm also quotes what would not parse unquoted.
+        Confluent's registry quotes only strings. klamm also quotes values that would not parse without quotes.
         """
         if kind == "bytes":
             return value[1:-1] if _QUOTED_WORD.fullmatch(value) else value

@@ -241,7 +241,10 @@ def as_list(value: Value) -> list[Value]:
 
 
 def merged(values: Iterable[Value]) -> Value:
-    """Merge several values of one option like Confluent's registry: a field that occurs in several becomes a list."""
+    """Merge several values of one option like Confluent's registry.
+
+    A field that occurs in more than one value becomes a list.
+    """
     last: Value = {}
     fields: dict[str, list[Value]] = {}
     for last in values:

@@ -107,7 +107,7 @@ def _parsed(descriptor: Descriptor, data: bytes) -> Message:
 def _count(descriptor: Descriptor, fields: Any) -> None:
     """Charge the budget for all nested messages before the library allocates them.
 
-    An empty one takes only two bytes.
+    There can be very many, because an empty message takes only two bytes.
     """
     spend(1 + len(descriptor.fields) // 8)
     enter()
