@@ -99,7 +99,7 @@ class Batch(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        """The producer's sequence number of the last record; -1 without a producer."""
+        """The producer's sequence number of the last record, or -1 if the batch has no sequence numbers."""
         return (
             NO_SEQUENCE
             if self.base_sequence == NO_SEQUENCE

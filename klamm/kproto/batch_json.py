@@ -15,18 +15,21 @@ from klamm.kproto import records
 from klamm.kproto.records import Batch, CorruptBatch, InvalidRecord, Record
 
 PAYLOAD_HEX_BYTES_MAX: Final = 20_000
-"""Larger decompressed payloads are shown only as a hash."""
+"""The maximum size of a decompressed payload that is shown in hex. Larger payloads are shown only as a hash."""
 
 
 def describe(buffer: bytes, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> dict[str, Any]:
     """Describe the batches and records in `buffer`, or where and how it is corrupt.
 
-    If the buffer is readable, the result has `valid` true, `batches`, `records`, the first batch's `compression`, and
-    `magic` (-1 for mixed versions, None without batches).
+    If the buffer is readable, `valid` is true in the result. The result then has `batches`, `records`, the first
+    batch's `compression`, and `magic`, which is -1 for mixed versions and None if there are no batches. As in Kafka, an
+    incomplete last batch is not an error.
 
-    If it is corrupt, the result has `valid` false, `message`, `error` (the exception that Kafka's reader raises),
-    `batches_seen` and `records_seen` before the corruption, and `stage`: "batches" for splitting the buffer,
-    "ensure-valid" for size and CRC, or "records". As in Kafka, an incomplete last batch is not an error.
+    If the buffer is corrupt, `valid` is false, and the result has these keys:
+
+    - `message` describes the corruption, and `error` names the exception that Kafka's reader raises.
+    - `batches_seen` and `records_seen` count the batches and records before the corruption.
+    - `stage` is the step that failed: "batches" (splitting the buffer), "ensure-valid" (size and CRC) or "records".
     """
     batch_rows: list[dict[str, Any]] = []
     record_rows: list[dict[str, Any]] = []

@@ -102,7 +102,10 @@ _struct_encoders: dict[tuple[type[Struct], type[Struct], int], Callable[..., Any
 
 
 def encode_struct(message: type[Struct], struct_: Struct, version: int) -> bytes:
-    """Encode a struct as a part of `message` in `version`, for a field with `encoded=True`."""
+    """Encode `struct_` as it would appear inside `message` in `version`.
+
+    A field that is declared with `encoded=True` accepts the resulting bytes in place of the struct.
+    """
     key = message, type(struct_), version
     encoder = _struct_encoders.get(key)
     if encoder is None:

@@ -27,7 +27,9 @@ from klamm.kproto.fields import MISSING, Field, RecordBytes, Struct, UnknownTags
 
 
 def _replace_malformed(error: UnicodeError) -> tuple[str, int]:
-    """Replace a malformed UTF-8 sequence with U+FFFD. As in Java, an encoded surrogate yields one, not three."""
+    """Replace a malformed UTF-8 sequence with U+FFFD. As in Java, an encoded surrogate becomes one U+FFFD,
+    not three.
+    """
     assert isinstance(error, UnicodeDecodeError)
     data, start = error.object, error.start
     if data[start] != 0xED or not 0xA0 <= int.from_bytes(data[start + 1 : start + 2]) <= 0xBF:
@@ -58,7 +60,7 @@ def read_uvarint(data: RecordBytes, position: int) -> tuple[int, int]:
 
 
 def _read_length(data: RecordBytes, position: int) -> tuple[int, int]:
-    """Read a compact length, which is the length plus one. Whatever Kafka reads as null gives a result below 1."""
+    """Read a compact length as it is stored, which is the real length plus one. A result below 1 means null."""
     value = data[position]
     if value > 127 and (byte := data[position + 1]) < 128:  # fast path for two bytes, the most common case
         return value + (byte << 7) - 128, position + 2
@@ -132,7 +134,7 @@ def _read_unknown_tag(data: RecordBytes, position: int, tag: int, size: int, tag
 
 
 def _read_tags(struct_: Struct, data: RecordBytes, position: int) -> int:
-    """Read a tag section without known tags."""
+    """Read the tag section of a struct that declares no tagged fields, and return the position after the section."""
     work = _read_tags_in_steps(struct_, data, position)
     try:
         while True:
@@ -185,7 +187,11 @@ _BLOBS: Final = {
     "bytes": ("b'' + b[{}]", "read_bytes(b"),  # several times as fast as bytes()
     "RecordBytes": ("m[{}]", "read_slice(m"),
 }
-"""For each type: the expression that converts a slice, and the start of the slow-path call for compact lengths."""
+"""Code templates for reading strings, bytes and records, by field type.
+
+Each entry has the expression that converts a slice of the data, and the start of the call that reads a value with a
+compact length on the slow path.
+"""
 
 
 class Decoder(Source):

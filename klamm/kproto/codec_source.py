@@ -74,7 +74,10 @@ class Source:
     _arrays: dict[tuple[str, str], ArrayLayouts] = {}
 
     def __init__(self, cls: type[Struct], version: int, scope: dict[str, Any], in_steps: bool) -> None:
-        """With `in_steps`, the generated function is a generator that yields every `STEP_ELEMENTS` array elements."""
+        """Start an empty function for `cls` in `version`.
+
+        If `in_steps` is true, the function is a generator that yields every `STEP_ELEMENTS` array elements.
+        """
         self.cls, self.version, self.in_steps = cls, version, in_steps
         self.flexible = cls.__schema__.is_flexible(version)
         self.lines: list[str] = []

@@ -123,7 +123,10 @@ _ZERO = r"b'\0'"
 
 
 class Encoder(Source):
-    """Generates `encode(o, parts)`. `chunks` holds expressions not yet emitted, which precede the `pending` fields."""
+    """Generates the function `encode(o, parts)` for a message version.
+
+    `chunks` holds the expressions that have not been emitted yet. In the output, they come before the `pending` fields.
+    """
 
     method = "pack"
 
@@ -161,7 +164,7 @@ class Encoder(Source):
         return self.finish(header, f"except REFUSED as x: raise unwritable(locals(), {self.version}, x) from x", part)
 
     def chunk(self, *expressions: str) -> None:
-        """Add parts after the pending fields."""
+        """Add `expressions` to `chunks`, after first turning the pending fixed-width fields into one chunk."""
         if self.pending:
             name, _ = self.layout([f for f, _ in self.pending])
             self.chunks.append(f"{name}({', '.join(x for _, x in self.pending)})")

@@ -122,7 +122,10 @@ def decompress(
 
 
 def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | None:
-    """Decompress with minimal overhead, for limits up to a megabyte. Return None where `decompress` would raise."""
+    """Decompress with minimal overhead, for a `size_bytes_max` of up to a megabyte.
+
+    Return None in the cases where `decompress` would raise an error.
+    """
     try:
         if codec == LZ4 and data[:5] == _LZ4_USUAL_START and (frame := library("lz4.frame")) is not None:
             output, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
@@ -339,9 +342,9 @@ def _compress_zstd(data: _Bytes, level: int) -> bytes:
 def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
     """Decompress concatenated zstd frames.
 
-    Only `decompressobj` detects truncation, but it returns all of a call's output at once. Each call therefore gets so
-    little input that the output fits even at the maximum ratio, which is a 128 KB block from four bytes. The input
-    pieces shrink while the ratio is high.
+    Only `decompressobj` detects truncated input, but it returns all of a call's output at once. Each call therefore
+    gets only a small piece of input, so that the output stays within bounds even at the maximum compression ratio (a
+    128 KB block from four bytes). The pieces shrink while the ratio is high.
     """
     if not data:  # as in Kafka, no frame means no bytes
         return

@@ -60,7 +60,7 @@ CHANGES: Final = {
            "StreamsGroupHeartbeat=0 StreamsGroupDescribe=0",
     "4.3": "DescribeLogDirs=5",
 }
-"""The maximum versions that changed in each release. -1 means that the API was removed."""
+"""For each Kafka release, the APIs whose highest version changed, with the new version. -1 means a removed API."""
 # fmt: on
 
 

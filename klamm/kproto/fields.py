@@ -22,7 +22,7 @@ uint32: TypeAlias = int
 float64: TypeAlias = float
 string: TypeAlias = str
 uuid: TypeAlias = bytes
-"""16 bytes; `uuids.py` has the text form."""
+"""A UUID as 16 raw bytes. `uuids.py` converts it to and from a string."""
 RecordBytes: TypeAlias = bytes | bytearray | memoryview
 """Raw record batches. Decoders return a view of the frame, never a copy."""
 
@@ -60,7 +60,7 @@ def parse_range(text: str) -> Range:
 
 
 class FieldSpec(NamedTuple):
-    """The arguments of `v`."""
+    """The declared properties of a field: the arguments that were passed to the function `v`."""
 
     versions: str
     default: Any
@@ -158,9 +158,9 @@ class Field:
 
     @property
     def shared_default(self) -> Any:
-        """The default of a tagged struct: one object for all messages, so that it costs nothing.
+        """The default value of a tagged struct field. All messages share this one object, which saves allocations.
 
-        Never change it: assign a new struct to the field instead.
+        Never modify the object: assign a new struct to the field instead.
         """
         if self._shared is None:
             assert self.struct is not None
@@ -193,7 +193,7 @@ class Field:
 
 
 class Schema:
-    """The fields of a class; for a message also its key, versions and compiled codecs."""
+    """The fields of a struct class. The schema of a message also has its API key, versions and compiled codecs."""
 
     __slots__ = ("decoders", "encoders", "fields", "flexible", "key", "name", "versions")
 
@@ -261,7 +261,11 @@ class _Base(metaclass=SchemaMeta):
 
 
 class Struct(_Base):
-    """The base class of all structs. `unknown_tagged_fields` holds (tag, bytes) pairs to re-encode, or None."""
+    """The base class of all structs.
+
+    `unknown_tagged_fields` is None, or holds the (tag, bytes) pairs that the schema does not declare, so that they can
+    be encoded again.
+    """
 
     __slots__ = ()
     __schema__: ClassVar[Schema]

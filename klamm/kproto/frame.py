@@ -130,9 +130,11 @@ def _is_free(buffer: bytearray) -> bool:
 class FrameReader:
     """Splits the bytes of one connection into frames.
 
-    Read bytes into `buffer()`; then `received(n)` returns the complete frames. These are views that are valid until the
-    next `buffer()`. If `owned` is set, the frame has its own buffer and stays valid. `scratch` and `spares` must belong
-    to one event loop, because reading and splitting are two steps.
+    Read n bytes into `buffer()`, then call `received(n)` to get the complete frames. The frames are views that are
+    valid only until the next call to `buffer()`. If `owned` is true, the frame has its own buffer and stays valid.
+
+    Only readers on the same event loop may share `scratch` and `spares`, because reading and splitting are separate
+    steps.
     """
 
     __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "error", "is_large", "owned", "size_max", "tail")
@@ -149,7 +151,7 @@ class FrameReader:
         self._have = self._need = 0
         self.owned = False
         self.error: ProtocolError | None = None
-        """Set when a frame size is negative or above the limit. The frames before that one are valid."""
+        """The error for a frame size that is negative or above the limit, or None. All earlier frames are valid."""
 
     @property
     def pending_bytes(self) -> int:

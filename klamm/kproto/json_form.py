@@ -1,8 +1,8 @@
-"""Messages as JSON, in the form of Kafka's JSON converters.
+"""Converts messages to and from JSON, in the form that Kafka's JSON converters use.
 
-Field names are in camelCase. Fields that the version lacks are omitted, and so are tagged fields with their default.
-Byte strings and `records` are base64, UUIDs have their text form. Unknown tagged fields are separate, as {"path",
-"tag", "hex"}. This is for tools, tests and traces, not for the hot path.
+Field names are in camelCase. Fields that the version lacks are omitted, and so are tagged fields with their default
+value. Byte strings and `records` are base64, and UUIDs are in Kafka's string form. Unknown tagged fields are listed
+separately, as {"path", "tag", "hex"}. This module is for tools, tests and traces, not for the hot path.
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ def from_json(cls: type[Struct], form: Any, version: int, flexible: bool) -> Any
 
 
 def _key_of(cls: type[Struct], field: Field, form: dict[str, Any], version: int) -> str:
-    """Return the key, current or former, under which `form` has the field. Raises ProtocolError if two conflict."""
+    """Return the key under which `form` has the field: its current name or a former one.
+
+    Raises ProtocolError if `form` has conflicting entries under two of these names.
+    """
     keys = [json_name(field.name)]
     if field.formerly and field.exists_in(version):
         taken = {other.name for other in cls.__schema__.fields if other.exists_in(version)}

@@ -25,7 +25,10 @@ from klamm.kproto.batch_header import (
 from klamm.kproto.record_encoding import NO_SEQUENCE, NO_TIMESTAMP, CorruptBatch, InvalidRecord, Record
 
 _MESSAGE: Final = struct.Struct(">qiIbb")
-"""offset, size, crc, magic, attributes; then a timestamp in version 1, key and value with int32 lengths."""
+"""The layout of a legacy message's fixed fields: offset, size, crc, magic and attributes.
+
+They are followed by a timestamp (only in version 1), and by the key and the value, each with an int32 length.
+"""
 _INT32: Final = struct.Struct(">i")
 _INT64: Final = struct.Struct(">q")
 _SIZE_MIN: Final = 14
@@ -37,10 +40,11 @@ _PEEK_RATIO: Final = 100
 
 
 def read_batch(view: memoryview) -> Batch:
-    """Read a message as a batch. A compressed set is decompressed, because only its first message has the base offset.
+    """Read a legacy message as a batch.
 
-    If that fails or would need much memory (splitting a buffer must always be cheap), the wrapper's offset is used as
-    the base offset, and `iter_records` raises any error later.
+    A compressed set is decompressed, because only its first inner message has the base offset. Splitting a buffer must
+    always be cheap, so if decompression fails or needs much memory, the wrapper's offset is used as the base offset.
+    `iter_records` raises any error later.
     """
     offset, size, crc, magic, attributes = _MESSAGE.unpack_from(view)
     timestamp = _timestamp(view, magic)

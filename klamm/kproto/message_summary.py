@@ -209,7 +209,7 @@ def _where(struct: Struct, parent: str, outer: str, names: TopicLookup) -> str:
 
 
 def topics_text(topics: dict[str, list[int]], shown_max: int = 6) -> str:
-    """Format topics like `orders[0-2] payments[1]`. Beyond `shown_max`, only their number is given."""
+    """Format topics like `orders[0-2] payments[1]`. Topics after the first `shown_max` are only counted."""
     shown = [name + (f"[{_ranges(partitions)}]" if partitions else "") for name, partitions in topics.items()]
     more = len(shown) - shown_max
     return " ".join(shown[:shown_max]) + (f" and {more} more topics" if more > 0 else "")

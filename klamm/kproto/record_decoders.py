@@ -1,7 +1,8 @@
-"""Decodes records to JSON values: a decoder for each of Kafka's internal topics, and one for text.
+"""Decodes records to JSON values. There is a decoder for each of Kafka's internal topics, and one for text.
 
-The result is like that of kafka-dump-log: messages in the form of Kafka's JSON converters, the record type with the key
-and the version with the value. An unreadable record has an `error`; nothing is raised.
+The result resembles the output of kafka-dump-log. Messages have the form of Kafka's JSON converters. The decoded key
+includes the record type, and the decoded value includes the version. Nothing is raised: the result for an unreadable
+record has an `error`.
 """
 
 from __future__ import annotations

@@ -17,16 +17,16 @@ from klamm.kproto.varint import ONE_BYTE, read_varint, read_varlong
 # Verdicts.
 SOUND: Final = 0
 OUT_OF_ORDER: Final = 1
-"""Valid, but the offsets are not 0, 1, 2, ..."""
+"""The verdict for records that are valid, but whose offset deltas are not 0, 1, 2, ..."""
 WITHOUT_KEY: Final = 2
 OUT_OF_TIME: Final = 3
-"""A record's timestamp is outside the allowed range."""
+"""The verdict for a record whose timestamp is outside the allowed range."""
 BROKEN: Final = 4
-"""The bytes are not a record, or more bytes follow the last one."""
+"""The verdict for bytes that are not a valid record, or that follow the last record."""
 OVERLONG: Final = 5
-"""The length of a record takes more than five bytes."""
+"""The verdict for a record whose length varint takes more than five bytes."""
 TOO_LONG: Final = 6
-"""A record is longer than the limit."""
+"""The verdict for a record that exceeds the size limit."""
 
 LENGTH_MAX: Final = (1 << 31) - 1
 
@@ -51,10 +51,11 @@ def walk_in_python(
     has_exact_lengths: bool,
     length_max: int = LENGTH_MAX,
 ) -> Walked:
-    """Validate records up to the first invalid one, starting with record `index` of `count` at `position`.
+    """Validate the records in `data`, and stop at the first invalid record.
 
-    Timestamps must be -1 or within [`earliest`, `latest`]. Without `has_exact_lengths`, a record's length is not
-    compared with its fields, as in Kafka when it does not recompress a batch.
+    The walk starts at `position`, with record number `index` of `count`. Timestamps must be -1 or within [`earliest`,
+    `latest`]. If `has_exact_lengths` is false, a record's declared length is not compared with the size of its fields.
+    Kafka also skips that check when it does not recompress a batch.
     """
     verdict, highest = SOUND, -1
     end = len(data)

@@ -173,7 +173,7 @@ def place(buffer: bytearray | memoryview, base_offset: int, partition_leader_epo
 def set_max_timestamp(buffer: bytearray | memoryview, timestamp: int, is_log_append_time: bool) -> None:
     """Set the max timestamp and the timestamp type of the batch in `buffer`.
 
-    If they change, undefined attributes are cleared, as in Kafka.
+    As in Kafka, the undefined attribute bits are cleared if either value changes.
     """
     (attributes,) = _INT16.unpack_from(buffer, ATTRIBUTES_AT)
     (before,) = _INT64.unpack_from(buffer, MAX_TIMESTAMP_AT)
@@ -186,7 +186,7 @@ def set_max_timestamp(buffer: bytearray | memoryview, timestamp: int, is_log_app
 
 
 def set_producer_id(buffer: bytearray | memoryview, producer_id: int) -> None:
-    """Set the producer id of the batch in `buffer`, and its CRC."""
+    """Set the producer id of the batch in `buffer`, and update the batch's CRC."""
     _INT64.pack_into(buffer, PRODUCER_ID_AT, producer_id)
     _update_crc(buffer)
 
@@ -281,11 +281,13 @@ def build_batch(
     delete_horizon_ms: int | None = None,
     max_timestamp: int | None = None,
 ) -> bytes:
-    """Build a version 2 batch. The absolute offsets of `records` must ascend; `sequence` is ignored.
+    """Build a version 2 batch from `records`. Their absolute offsets must ascend, and their `sequence` is ignored.
 
-    `base_offset` and `last_offset` default to those of the records; compaction keeps the original ones.
-    `log_append_time` is the timestamp of all records. An empty batch, which compaction keeps for a producer's state,
-    requires both offsets. Raises ValueError for input that Kafka's builder refuses.
+    `base_offset` and `last_offset` default to the offsets of the first and last record. Compaction passes the original
+    batch's offsets instead. Both are required for an empty batch, which compaction keeps to preserve a producer's
+    state. If `log_append_time` is given, it is the timestamp of all records.
+
+    Raises ValueError for input that Kafka's builder rejects.
     """
     rows = records if isinstance(records, list) else list(records)
     if base_offset is None:

@@ -11,7 +11,7 @@ ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of clients that are not authenticated."""
 LOOPBACK: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 LOCALHOST: Final = "localhost"
-"""The registered host of a listener on all interfaces that has no advertised address."""
+"""The host that is registered for a listener that binds all interfaces and has no advertised address."""
 
 
 TopicPartition = tuple[str, int]
@@ -28,8 +28,8 @@ class ReachedAddress(NamedTuple):
     def locate(self, node_id: int, host: str, port: int) -> tuple[str, int]:
         """Translate a node's registered address to the address at which this client can reach it.
 
-        A node registered as localhost runs on this machine, so the client reaches it at the same host as this node.
-        That node translates this node's address in the same way, so the client gets the same addresses from both.
+        A node that is registered as localhost runs on this machine, so the client can reach it at the host that it used
+        for this node. The other node applies the same translation, so both nodes give the client the same addresses.
         """
         if node_id == self.node_id:
             return self.host, self.port
@@ -39,7 +39,7 @@ class ReachedAddress(NamedTuple):
 
 
 class AddressLookups(Protocol):
-    """A listener that is told which topics and coordinators clients have looked up on this node."""
+    """Receives a notification when a client looks up a topic or a coordinator on this node."""
 
     def found_topics(self, context: RequestContext, topics: Collection[object]) -> None: ...
     def found_coordinator(self, context: RequestContext, node_id: int) -> None: ...
@@ -59,9 +59,9 @@ class LongPoll:
         self.end: Callable[[], None] | None = None
         """A callback that ends the wait. A request sets it while it is waiting."""
         self.is_followed = False
-        """Whether the next request has arrived or the connection has closed.
+        """Whether the connection's next request has arrived, or the connection has closed.
 
-        If so, a request must not start waiting.
+        If this is true, the current request must not start waiting.
         """
         self.is_java = False
         """Whether the client is Kafka's Java client."""
@@ -70,7 +70,7 @@ class LongPoll:
         """The connection's previous heartbeat, which the group coordinator stores here."""
 
     def follow(self) -> None:
-        """End the wait of the current request."""
+        """Record that the next request has arrived or the connection has closed, and end the current request's wait."""
         self.is_followed = True
         end, self.end = self.end, None
         if end is not None:
@@ -141,4 +141,7 @@ class RequestContext:
         self.is_forwarded = is_forwarded
         self.long_poll = long_poll
         self.may_be_native = False
-        """Whether native code may encode the response, which requires that it is built and no policy inspects it."""
+        """Whether native code may encode the response.
+
+        This requires that the native module is built, and that no policy inspects the response.
+        """

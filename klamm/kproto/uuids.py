@@ -10,7 +10,7 @@ METADATA_TOPIC_ID = bytes(15) + b"\x01"
 MIGRATING_DIR = ZERO
 UNASSIGNED_DIR = bytes(15) + b"\x01"
 LOST_DIR = bytes(15) + b"\x02"
-"""Reserved directory ids (KIP-858)."""
+"""The reserved directory id for a replica whose log directory is lost (KIP-858)."""
 
 
 def uuid_text(value: bytes) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from klamm.kproto.schema import RecordBytes
 
 ONE_BYTE: tuple[int, ...] = tuple((n >> 1) ^ -(n & 1) for n in range(128))
-"""Byte -> its value as a varint. Hot loops use it, and call a reader only for longer varints."""
+"""The decoded value of each one-byte varint, indexed by the byte. Hot loops call a reader only for longer varints."""
 _FORMS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 
 

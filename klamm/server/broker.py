@@ -184,7 +184,7 @@ class Broker:
     def change_policies(self, **changes: Any) -> None:
         """Replace the given fields of `policies`.
 
-        If no policy is left, it becomes None and requests skip all checks.
+        If no policy is left, `policies` becomes None and requests skip all policy checks.
         """
         policies = (self.policies or NO_POLICIES)._replace(**changes)
         self.policies = None if policies == NO_POLICIES else policies

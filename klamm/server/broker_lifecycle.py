@@ -69,9 +69,9 @@ class BrokerLifecycle:
         self.broker_epoch = -1
         """The epoch of this broker's registration, or -1 until it has registered."""
         self.applied_offset: Callable[[], int] = lambda: metadata.current_offset
-        """The offset up to which this broker and its replicas have applied the metadata."""
+        """Returns the offset up to which this broker and its replicas have applied the metadata."""
         self.before_unfencing: Callable[[], Awaitable[None]] = _nothing
-        """Sends reports that the controller needs before it can elect this broker as a leader."""
+        """A hook that runs before unfencing. It sends the reports that the controller needs for leader elections."""
         self._controller = controller
         self._metadata = metadata
         self._log_dirs = log_dirs
@@ -142,9 +142,9 @@ class BrokerLifecycle:
         await self.register(*self._registered)
 
     def _reason(self, code: int) -> str | None:
-        """Return why the controller refused the registration, if the metadata shows it.
+        """Return why the controller refused the registration, or None if the metadata does not show the reason.
 
-        The response has only a code.
+        The controller's response has only an error code.
         """
         return features.unsupported_level(self._metadata.image.features) if code == errors.UNSUPPORTED_VERSION else None
 

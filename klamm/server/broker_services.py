@@ -59,10 +59,10 @@ class CoordinatorService(Service):
     def __init__(
         self, clock: Clock, topic: str, coordinator: Callable[[], Coordinator], is_used: Callable[[], bool]
     ) -> None:
-        """Calling `coordinator` may create the coordinator, so that is put off for as long as possible.
+        """Create the service for the coordinator of the internal topic `topic`.
 
-        It is first called when this broker becomes the leader of a partition of `topic`, or when `is_used` returns
-        true.
+        Calling `coordinator` may create the coordinator, so the service delays the first call until this broker becomes
+        the leader of a partition of `topic`, or until `is_used` returns true.
         """
         self._clock, self._topic, self._coordinator, self._is_used = clock, topic, coordinator, is_used
 
@@ -144,7 +144,7 @@ class CleanerService(Service):
 class ClientListeners(Service):
     """Opens and reconfigures the client listeners.
 
-    The node binds them before it registers and closes them at shutdown.
+    The node itself binds the listeners before it registers, and closes them at shutdown.
     """
 
     def __init__(self, broker: Broker, listeners: NodeListeners) -> None:

@@ -47,7 +47,7 @@ def context_of(request: Request, client_id: str | None = None, api_key: int = -1
 
 
 class _Leaders(Mapping[int, int]):
-    """A view that maps a topic's partitions to their leaders. Copying thousands for each request would be slow."""
+    """A view that maps a topic's partitions to their leaders. It avoids copying thousands of entries per request."""
 
     def __init__(self, topic: TopicImage) -> None:
         self._partitions = topic.partitions

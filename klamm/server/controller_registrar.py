@@ -44,7 +44,7 @@ class ControllerRegistrar:
             self._check()
 
     def _check(self) -> None:
-        """Register this controller if its current registration is not in the metadata and another one is active."""
+        """Register this controller if the metadata lacks its current registration and another controller is active."""
         metadata = self._metadata
         registration = metadata.own_registration()
         if self._is_closed or self._is_sending or metadata.is_active or metadata.controller_id < 0:

@@ -1,8 +1,8 @@
-"""Lets a node leave the cluster during a hand-over, while cluster settings mark it as leaving.
+"""Lets a node leave the cluster during a hand-over, while cluster settings mark the node as leaving.
 
-The hand-over command unregisters a running broker, so that no more partitions can be placed on it. The broker then
-exits if it has no replicas at that point in the metadata log, and registers again if it has any. Unlike a check by the
-command, this cannot miss a topic that is created at the last moment.
+The hand-over command unregisters a running broker, so that no more partitions can be placed on it. When the broker
+reads that unregistration in the metadata log, it exits if it has no replicas, and otherwise registers again. A check by
+the command could miss a topic that is created at the last moment, but the broker's own check cannot.
 """
 
 from __future__ import annotations

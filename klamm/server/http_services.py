@@ -43,8 +43,8 @@ def asks_users(config: BrokerConfig, listener: Endpoint) -> bool:
 def http_listener(config: BrokerConfig) -> Endpoint:
     """Return the listener whose TLS and authentication settings the HTTP services use.
 
-    That is the first client listener that requires authentication. Failing that, it is the first one with TLS, or else
-    the first listener.
+    The first client listener that requires authentication is preferred, then the first listener with TLS, and then
+    simply the first listener.
     """
     listeners = [each for each in config.listeners.broker if not is_for_nodes(config, each.name)]
     with_users = [each for each in listeners if asks_users(config, each)]
@@ -68,7 +68,7 @@ class HttpService(Service):
     title: ClassVar[str]
     """The service's name in log messages."""
     paths: ClassVar[frozenset[str]]
-    """The first path segments that the service owns, with "" for `/`. They route requests on a shared port."""
+    """The first path segments that the service owns, with "" for `/`. A shared port routes requests by them."""
     start_page: ClassVar[str] = ""
     """Where a browser is redirected from `/` on a shared port.
 
@@ -82,7 +82,7 @@ class HttpService(Service):
         return ((Operation.ALTER, CLUSTER),)
 
     def can_be_held(self, request: Request) -> bool:
-        """Return whether the request waits while the broker holds its clients, for example during a `reset`."""
+        """Return whether the request must wait while the broker pauses client requests, such as during a `reset`."""
         return False
 
     def respond(self, request: Request) -> Response | Reply[Response]:
@@ -105,7 +105,7 @@ class HttpPort(Service):
         sites: Sites,
         access: HttpAccess | None = None,
     ) -> None:
-        """`access` is None if the services need neither TLS nor authentication."""
+        """Create the port without opening it. `access` is None if the services need neither TLS nor authentication."""
         self._address, self._services, self._access = address, services, access
         handlers = [_held(broker, service, _measured(service, broker.clock, access)) for service in services]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
@@ -139,7 +139,7 @@ class HttpPort(Service):
 
 
 def _held(broker: Broker, service: HttpService, handler: Handler) -> Handler:
-    """Wrap `handler`, so that a request waits while the broker holds its clients."""
+    """Wrap `handler`, so that a request waits while the broker pauses client requests."""
 
     def later(request: Request, faults: BrokerFaults) -> Work[Response]:
         yield from faults.admitted(None)
@@ -199,6 +199,9 @@ def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Han
 
 
 def _is_navigation(request: Request) -> bool:
-    """Return whether a browser is opening a page. Java's HttpURLConnection also accepts HTML, but with `image/gif`."""
+    """Return whether the request comes from a browser that is opening a page.
+
+    Java's HttpURLConnection also accepts HTML. It is told apart by the `image/gif` in its Accept header.
+    """
     accepted = request.headers.get("accept", "").lower()
     return request.method in ("GET", "HEAD") and accepted.startswith("text/html") and "image/gif" not in accepted

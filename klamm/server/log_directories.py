@@ -80,8 +80,9 @@ class LogDirectories(Service):
                 broker.lifecycle.send_heartbeat_now()
 
     def _offline(self, directory: LogDir, directory_id: bytes | None, logs: list[PartitionLog]) -> None:
-        """Handle a failed directory. The node continues, unless that was its last directory or held the
-        metadata log.
+        """Handle a failed log directory.
+
+        The node keeps running, unless the directory was its last one or held the metadata log.
         """
         log_dirs = self._broker.log_dirs
         metadata_log = log_dirs.metadata_log

@@ -41,9 +41,9 @@ class _Replica(NamedTuple):
 
 
 class LostData:
-    """The lost-data checks of one startup, after the metadata log is open.
+    """The checks for lost data during one startup. They run after the metadata log is open.
 
-    Call the public methods in definition order.
+    Call the public methods in the order in which they are defined.
     """
 
     def __init__(self, broker: Broker) -> None:
@@ -57,9 +57,9 @@ class LostData:
         """Missing replicas that are known to have had a log."""
 
     def accept_if_new(self) -> None:
-        """Accept the loss if this node has no data at all, because it then replaces the node that had its id.
+        """Accept the data loss if this node has no data at all. Such a node replaces an earlier node with its id.
 
-        The marker file remembers this until a startup completes.
+        A marker file records the acceptance until a startup completes.
         """
         if self._markers or self._metadata_log.log_end_offset or any(map(partitions_in, self._log_dirs.online)):
             return
@@ -101,9 +101,9 @@ class LostData:
         self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
 
     def settle(self) -> None:
-        """Create empty logs for replicas that no broker has, where that is allowed.
+        """Create empty logs for replicas whose records no broker has, if the loss is accepted or they had no log.
 
-        Log what is missing. Raises KafkaError.
+        The missing replicas are reported in the server log. Raises KafkaError.
         """
         image, settings = self._broker.metadata.image, self._broker.settings
         fetched, offline, empty = [], [], []

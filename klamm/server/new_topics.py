@@ -45,8 +45,9 @@ def after_creation(broker: Broker, context: RequestContext, frame: bytes, respon
 
 
 def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
-    """Wait up to `WAIT_MS` until all unfenced brokers serve each topic in `counts` with at least that many
-    partitions.
+    """Wait up to `WAIT_MS` until all unfenced brokers serve the topics in `counts`.
+
+    `counts` maps each topic name to the minimum number of partitions that the brokers must serve.
     """
     if not counts:
         return

@@ -90,7 +90,10 @@ class Node:
         self.config = config
         self.node_id = config.node_id
         self.bootstrap_servers = ""
-        """The address for clients, set during startup. On a controller-only node it is the controller listener's."""
+        """The address for clients, set during startup.
+
+        A controller-only node uses its controller listener's address.
+        """
         self._disk = disk
         self._clock, self._kafka_clock = clock, kafka_clock
         self._network = network or network_of(config)
@@ -104,9 +107,9 @@ class Node:
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
         self.failed: asyncio.Future[str]
-        """Resolves with the reason when the node cannot continue.
+        """A future that resolves with the reason when the node cannot continue.
 
-        If it has started, its owner must then call `halt`.
+        If the node has already started, its owner must then call `halt`.
         """
         self.handed_over: asyncio.Future[None]
         """Resolves when a hand-over has removed the node from its cluster. Its owner should then call `stop`."""
@@ -392,8 +395,8 @@ class Node:
     async def leave(self) -> None:
         """Hand over partition leadership to other brokers. This is the first part of `stop`.
 
-        When several nodes stop together, all must leave before any of them stops, because that one may be the
-        controller.
+        When several nodes stop together, all must leave before any of them stops, because the first node to stop may be
+        the active controller.
         """
         lifecycle = self.broker.lifecycle
         if lifecycle is None or self._has_left:

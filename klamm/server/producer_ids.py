@@ -23,7 +23,7 @@ R = TypeVar("R")
 
 _BLOCK: Final = "a block of ids"
 _PREFETCH_BELOW: Final = 100
-"""A tenth of a block. The next block is allocated when fewer ids are left."""
+"""The number of remaining ids at which the next block is allocated. It is a tenth of a block."""
 
 
 class ProducerIds:

@@ -1,4 +1,4 @@
-"""Creates the internal topics of streams applications, and remembers why it could not."""
+"""Creates the internal topics of streams applications, and remembers the reasons for failed creations."""
 
 from __future__ import annotations
 

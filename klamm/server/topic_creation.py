@@ -52,7 +52,7 @@ class TopicCreation:
         self.creating: set[str] = set()
         """The names of topics whose creation request is in flight."""
         self._deleted: dict[str, None] = {}
-        """The names of deleted topics that no client has asked for since, oldest first."""
+        """The names of deleted topics that no client has asked for since their deletion, oldest first."""
         self.automatic: set[str] = set()
         """The names of existing topics that this broker auto-created."""
         self.known_counts: dict[str, int] = {}
@@ -63,11 +63,11 @@ class TopicCreation:
     def create(self, names: Sequence[str], *, waits: bool = True) -> Work[MetadataImage]:
         """Ask the controller to create topics, and return the metadata image from which to build the response.
 
-        With `waits`, that is the image that has the topics, or the current one after a short timeout. Without it, it is
-        the image from before the creation, as in Kafka.
+        If `waits` is true, the result is the first image that has the topics, or the current image after a short
+        timeout. If `waits` is false, the result is the image from before the creation, as in Kafka.
 
-        The first response after a topic's deletion also uses the earlier image, because the client may be checking that
-        the deletion is complete. Topics in `known_counts` are exempt from that.
+        The first response after a topic's deletion also uses the image from before the creation, because the client may
+        be checking that the deletion is complete. This does not apply to topics in `known_counts`.
         """
         before = self._metadata.image
         deleted = [name for name in names if name in self._deleted and name not in self.known_counts]

@@ -54,8 +54,8 @@ def broker_addresses(
 def controller_for_clients(cluster: ClusterImage, listener_name: str, controller_id: int, own_id: int) -> int:
     """Return the broker id that responses report as the controller, or -1 if there is none (KIP-590).
 
-    Clients cannot reach a dedicated controller, but any broker forwards their requests. The first choice is the active
-    controller, which need not forward, and the second is this broker (`own_id`).
+    Clients cannot reach a dedicated controller, but any broker forwards their requests. The active controller is
+    preferred if it is also a broker, because it need not forward. The second choice is this broker (`own_id`).
     """
     brokers = cluster.brokers
     for broker_id in (controller_id, own_id, *brokers):

@@ -22,8 +22,9 @@ class ConsumerProtocolAssignment(Message, versions="0-3"):
 class ConsumerProtocolSubscription(Message, versions="0-3"):
     """A consumer's subscription.
 
-    v1 adds its owned partitions, for cooperative rebalancing (KIP-429). v2 adds the generation in which it got them, or
-    -1 if unknown. v3 adds its rack, for rack-aware assignment (KIP-881).
+    v1 adds the partitions that the consumer owns, for cooperative rebalancing (KIP-429). v2 adds the generation in
+    which those partitions were assigned, or -1 if unknown. v3 adds the consumer's rack, for rack-aware assignment
+    (KIP-881).
     """
 
     topics: list[string]
@@ -61,7 +62,10 @@ class ClientTag(Struct):
 
 
 class SubscriptionInfoData(Message, versions="1-11"):
-    """The `user_data` of Kafka Streams in a subscription. Its version is a field of the body."""
+    """The `user_data` that Kafka Streams puts in a subscription.
+
+    The schema version is stored in a field of the body.
+    """
 
     version: int32
     latest_supported_version: int32 = v("3+", default=-1)

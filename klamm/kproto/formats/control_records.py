@@ -28,9 +28,9 @@ class EndTxnMarker(Message, versions="0"):
 def end_of_transaction(
     producer_id: int, producer_epoch: int, coordinator_epoch: int, is_commit: bool, now_ms: int
 ) -> bytes:
-    """Build the control batch with a transaction marker.
+    """Build the control batch that holds a transaction's commit or abort marker.
 
-    Cached, since all of a transaction's partitions get the same.
+    The result is cached, because the same batch is written to all partitions of the transaction.
     """
     value = b"\x00\x00" + EndTxnMarker(coordinator_epoch=coordinator_epoch).encode(0)
     return build_batch(
@@ -43,7 +43,7 @@ def end_of_transaction(
 
 
 class KRaftVersionRecord(Message, versions="0", flexible="0+"):
-    """The quorum's feature level kraft.version: 1 supports changes of the voters (KIP-853)."""
+    """The quorum's level of the feature kraft.version. Level 1 allows adding and removing voters (KIP-853)."""
 
     version: int16
     k_raft_version: int16

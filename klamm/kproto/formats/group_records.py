@@ -9,7 +9,7 @@ from klamm.kproto.schema import MISSING, ZERO_UUID, Message, Struct, int8, int32
 
 
 class LegacyOffsetCommitKey(Message, key=0, versions="0"):
-    """Record type 0: read like OffsetCommitKey. Current Kafka does not write it."""
+    """Record type 0: the legacy key of a committed offset. It is read like OffsetCommitKey, and no longer written."""
 
     group: string
     topic: string
@@ -33,9 +33,10 @@ class OffsetCommitKey(Message, key=1, versions="0"):
 
 
 class OffsetCommitValue(Message, key=1, versions="0-4", flexible="4+"):
-    """The offset, a string from the client, and the commit time in ms since 1970.
+    """A committed offset, with the client's metadata string and the commit time in ms since 1970.
 
-    Kafka writes version 1 if the offset has its own expiry time, else 4, which has the topic id.
+    Kafka writes version 1 if the offset has its own expiry time. Otherwise it writes version 4, which includes the
+    topic id.
     """
 
     offset: int64
@@ -97,7 +98,7 @@ class ConsumerGroupPartitionMetadataKey(Message, key=4, versions="0"):
 
 
 class ConsumerGroupPartitionMetadataValue(Message, key=4, versions="0", flexible="0+"):
-    """Number of partitions and racks of each topic."""
+    """The number of partitions of each subscribed topic, and the racks of those partitions."""
 
     topics: list[TopicMetadata]
 
@@ -151,7 +152,7 @@ class ConsumerGroupTargetAssignmentMetadataKey(Message, key=6, versions="0"):
 
 
 class ConsumerGroupTargetAssignmentMetadataValue(Message, key=6, versions="0", flexible="0+"):
-    """The group epoch for which the target was computed."""
+    """The group epoch for which the target assignment was computed."""
 
     assignment_epoch: int32
     assignment_timestamp: int64 = v(default=0, tag=0, ignorable=True)
@@ -190,7 +191,8 @@ class TopicPartitions(Struct):
 class ConsumerGroupCurrentMemberAssignmentValue(Message, key=8, versions="0", flexible="0+"):
     """The member's epoch and current partitions.
 
-    `state`: 0 stable, 1 must revoke partitions first, 2 waits until others release partitions.
+    `state` is 0 if the member is stable, 1 if it must first revoke partitions, and 2 if it is waiting for other members
+    to release partitions.
     """
 
     member_epoch: int32
@@ -208,7 +210,10 @@ class ConsumerGroupRegularExpressionKey(Message, key=16, versions="0"):
 
 
 class ConsumerGroupRegularExpressionValue(Message, key=16, versions="0", flexible="0+"):
-    """The matching topics, with the metadata version and the time of the evaluation, in ms since 1970."""
+    """The topics that match the regular expression.
+
+    The record also has the metadata version and the time, in ms since 1970, at which the expression was evaluated.
+    """
 
     topics: list[string]
     version: int64

@@ -1,7 +1,7 @@
 """Records of __cluster_metadata: the state of a cluster as a sequence of changes (KIP-631).
 
-In the log a value begins with three unsigned varints: frame version 1, record type, version. The feature
-metadata.version determines the version.
+In the log, a value begins with three unsigned varints: the frame version (always 1), the record type and the record
+version. The feature metadata.version determines which record version is written.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from klamm.kproto.schema import Message, Struct, float64, int8, int16, int32, in
 class RegisterBrokerRecord(Message, key=0, versions="0-4", flexible="0+"):
     """A broker has registered. It is fenced until it has read the metadata.
 
-    `security_protocol`: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL. v1 has controlled shutdown (KIP-841), v3
-    directories (KIP-858), v4 cordoned directories, which accept no new partitions (KIP-1066).
+    `security_protocol` is 0 for PLAINTEXT, 1 for SSL, 2 for SASL_PLAINTEXT and 3 for SASL_SSL.
+
+    v1 adds whether the broker is in controlled shutdown (KIP-841). v3 adds its log directories (KIP-858). v4 adds its
+    cordoned directories, which accept no new partitions (KIP-1066).
     """
 
     broker_id: int32
@@ -141,7 +143,7 @@ class DelegationTokenRecord(Message, key=10, versions="0", flexible="0+"):
 
 
 class UserScramCredentialRecord(Message, key=11, versions="0", flexible="0+"):
-    """A user's SCRAM credential: `mechanism` 1 SCRAM-SHA-256, 2 SCRAM-SHA-512 (KIP-554)."""
+    """Sets a user's SCRAM credential (KIP-554). `mechanism` is 1 for SCRAM-SHA-256 and 2 for SCRAM-SHA-512."""
 
     name: string
     mechanism: int8
@@ -152,14 +154,17 @@ class UserScramCredentialRecord(Message, key=11, versions="0", flexible="0+"):
 
 
 class FeatureLevelRecord(Message, key=12, versions="0", flexible="0+"):
-    """A feature, such as metadata.version, gets a level; 0 removes the feature."""
+    """Sets the level of a feature, such as metadata.version. Level 0 removes the feature."""
 
     name: string
     feature_level: int16
 
 
 class ClientQuotaRecord(Message, key=14, versions="0", flexible="0+"):
-    """A quota is set, or removed with `remove`. An `entity_name` of null is the default entity (KIP-546)."""
+    """Sets a client quota, or removes it if `remove` is true.
+
+    A null `entity_name` means the default entity (KIP-546).
+    """
 
     entity: list[EntityData]
     key: string
@@ -180,9 +185,10 @@ class ProducerIdsRecord(Message, key=15, versions="0", flexible="0+"):
 
 
 class BrokerRegistrationChangeRecord(Message, key=17, versions="0-3", flexible="0+"):
-    """Changes of a broker's registration. Fields with their defaults have not changed.
+    """Changes a broker's registration. Fields with their default value are unchanged.
 
-    `fenced`: 1 fenced, -1 unfenced. `in_controlled_shutdown`: 1 started (v1, KIP-841).
+    `fenced` is 1 to fence the broker and -1 to unfence it. `in_controlled_shutdown` is 1 if the broker has started a
+    controlled shutdown (v1, KIP-841).
     """
 
     broker_id: int32
@@ -213,11 +219,11 @@ class RemoveAccessControlEntryRecord(Message, key=19, versions="0", flexible="0+
 
 
 class NoOpRecord(Message, key=20, versions="0", flexible="0+"):
-    """No change. It shows that the log is alive (KIP-835)."""
+    """A record that changes nothing. It is written to show that the metadata log is still advancing (KIP-835)."""
 
 
 class ZkMigrationStateRecord(Message, key=21, versions="0", flexible="0+"):
-    """The state of the migration from ZooKeeper; 0 in a cluster without one."""
+    """The state of the migration from ZooKeeper. It is 0 in a cluster that has never been migrated."""
 
     zk_migration_state: int8
 
@@ -273,7 +279,7 @@ class RegisterControllerRecord(Message, key=27, versions="0", flexible="0+"):
 
 
 class ClearElrRecord(Message, key=28, versions="0", flexible="0+"):
-    """The eligible leader replicas of a topic, or of all topics with an empty name, are cleared (KIP-966)."""
+    """Clears the eligible leader replicas of a topic, or of all topics if the topic name is empty (KIP-966)."""
 
     topic_name: string
 

@@ -60,7 +60,7 @@ class RemoteLogSegmentMetadataUpdateRecord(Message, key=1, versions="0", flexibl
 
 
 class RemotePartitionDeleteMetadataRecord(Message, key=2, versions="0", flexible="0+"):
-    """The deletion of a partition with all its segments: 0 marked, 1 started, 2 finished."""
+    """The progress of deleting a partition's remote segments. The state is 0 (marked), 1 (started) or 2 (finished)."""
 
     topic_id_partition: TopicIdPartitionEntry
     broker_id: int32

@@ -41,7 +41,7 @@ class ShareGroupTargetAssignmentMetadataKey(Message, key=12, versions="0"):
 
 
 class ShareGroupTargetAssignmentMetadataValue(Message, key=12, versions="0", flexible="0+"):
-    """The group epoch for which the target was computed."""
+    """The group epoch for which the target assignment was computed."""
 
     assignment_epoch: int32
     assignment_timestamp: int64 = v(default=0, tag=0, ignorable=True)

@@ -1,6 +1,7 @@
 """Records of __share_group_state (KIP-932): the delivery state of share partitions.
 
-In the log a key begins with its int16 record type, a value with its int16 version. Updates follow a snapshot.
+In the log, a key begins with its int16 record type, and a value with its int16 version. A share partition's state is
+stored as a snapshot record followed by update records.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ class ShareSnapshotKey(Message, key=0, versions="0"):
 
 
 class ShareSnapshotValue(Message, key=0, versions="0", flexible="0+"):
-    """The start offset and the state of the records from there on.
+    """A share partition's start offset, and the delivery state of the records from that offset on.
 
-    `snapshot_epoch` counts snapshots, `state_epoch` is the epoch of the initialization. `delivery_state`: 0 available,
-    2 acknowledged, 4 archived.
+    `snapshot_epoch` counts the snapshots. `state_epoch` is the epoch in which the state was initialized.
+    `delivery_state` is 0 for available, 2 for acknowledged and 4 for archived.
     """
 
     snapshot_epoch: int32

@@ -1,4 +1,4 @@
-"""Structures in files and in byte fields of other messages."""
+"""Schemas of Kafka's state files, and of structures that are embedded in byte fields of other messages."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ class DefaultPrincipalData(Message, versions="0", flexible="0+"):
 
 
 class ProducerSnapshot(Message, versions="1"):
-    """A .snapshot file next to a log segment: the producer state of the partition at that offset.
+    """A .snapshot file next to a log segment: the partition's producer state at the offset in the file's name.
 
-    `crc` is the CRC-32C of the bytes after it. `timestamp` in ms since 1970; `current_txn_first_offset` is -1 outside a
-    transaction.
+    `crc` is the CRC-32C of the bytes after it. `timestamp` is in ms since 1970. `current_txn_first_offset` is -1
+    outside a transaction.
     """
 
     crc: uint32
@@ -44,9 +44,10 @@ class ProducerSnapshot(Message, versions="1"):
 
 
 class QuorumStateData(Message, versions="0-1", flexible="0+"):
-    """The quorum-state file, in JSON: the persistent state of a node in the quorum, such as its vote. -1 for none.
+    """The quorum-state file, which is JSON: the persistent state of a quorum node, such as its vote.
 
-    Version 1 is used with kraft.version 1 (KIP-853), where the voters are in the log.
+    An id of -1 means that there is no such node. Version 1 is used with kraft.version 1 (KIP-853), which stores the
+    voters in the log instead of this file.
     """
 
     cluster_id: string = v("0", default="")

@@ -19,8 +19,11 @@ class LastAssignmentConfig(Struct):
 class StreamsGroupMetadataValue(Message, key=17, versions="0", flexible="0+"):
     """The group's epoch and a hash of its topics.
 
-    The three topology epochs are the last that was validated, the one whose description is stored, and the one whose
-    description failed. Each is -1 if there is none.
+    The record also has three topology epochs, each of which is -1 if there is no such topology:
+
+    - the epoch of the last topology that was validated,
+    - the epoch of the topology whose description is stored,
+    - the epoch of the topology whose description failed.
     """
 
     epoch: int32
@@ -69,7 +72,7 @@ class StreamsGroupTargetAssignmentMetadataKey(Message, key=20, versions="0"):
 
 
 class StreamsGroupTargetAssignmentMetadataValue(Message, key=20, versions="0", flexible="0+"):
-    """The group epoch for which the target was computed."""
+    """The group epoch for which the target assignment was computed."""
 
     assignment_epoch: int32
     assignment_timestamp: int64 = v(default=0, tag=0, ignorable=True)
@@ -105,7 +108,8 @@ class StreamsGroupCurrentMemberAssignmentKey(Message, key=22, versions="0"):
 class StreamsGroupCurrentMemberAssignmentValue(Message, key=22, versions="0", flexible="0+"):
     """The member's epoch and current tasks.
 
-    `state`: 1 stable, 2 must revoke tasks first, 3 waits until others release tasks.
+    `state` is 1 if the member is stable, 2 if it must first revoke tasks, and 3 if it is waiting for other members to
+    release tasks.
     """
 
     class TaskIds(Struct):

@@ -15,10 +15,13 @@ class TransactionLogKey(Message, key=0, versions="0"):
 
 
 class TransactionLogValue(Message, key=0, versions="0-1", flexible="1+"):
-    """The state of a transactional id. Kafka writes version 1 with transaction.version 1 or 2 (KIP-890), else 0.
+    """The state of a transactional id.
 
-    `transaction_status`: 0 empty, 1 ongoing, 2 prepare commit, 3 prepare abort, 4 complete commit, 5 complete abort, 6
-    dead, 7 prepare epoch fence. `transaction_partitions` is null without any. Times in ms since 1970, -1 for none.
+    Kafka writes version 1 if transaction.version is 1 or 2 (KIP-890), and otherwise version 0.
+
+    `transaction_status` is 0 (empty), 1 (ongoing), 2 (prepare commit), 3 (prepare abort), 4 (complete commit), 5
+    (complete abort), 6 (dead) or 7 (prepare epoch fence). `transaction_partitions` is null if the transaction has no
+    partitions. Times are in ms since 1970, or -1 if unset.
     """
 
     producer_id: int64

@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn (API 25): a transaction will commit offsets of a group (KIP-98)."""
+"""AddOffsetsToTxn (API 25): announce that a transaction will commit a group's offsets (KIP-98)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class AddOffsetsToTxnRequest(Message, key=25, versions="0-4", flexible="3+"):
 
 
 class AddOffsetsToTxnResponse(Message, key=25, versions="0-4", flexible="3+"):
-    """An error code; v4 can have TRANSACTION_ABORTABLE (KIP-890)."""
+    """An error code. From v4, the code can be TRANSACTION_ABORTABLE (KIP-890)."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -1,4 +1,4 @@
-"""AddPartitionsToTxn (API 24): partitions that a transaction writes to (KIP-98)."""
+"""AddPartitionsToTxn (API 24): register the partitions that a transaction writes to (KIP-98)."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ class AddPartitionsToTxnTopic(Struct):
 class AddPartitionsToTxnRequest(Message, key=24, versions="0-5", flexible="3+"):
     """Add partitions to a transaction before the first write to them.
 
-    Clients use versions up to 3, with the fields that begin with `v3_and_below_`. Brokers use the others, for many
-    transactions at once. `verify_only` checks whether a partition is in the transaction and adds nothing (v4, KIP-890).
+    Clients use versions up to 3, whose fields begin with `v3_and_below_`. Brokers use v4 and later, which can hold many
+    transactions in one request. If `verify_only` is true, the coordinator only checks whether the partitions are in the
+    transaction (v4, KIP-890).
     """
 
     transactions: list[AddPartitionsToTxnTransaction] = v("4+", default=[])
@@ -42,7 +43,7 @@ class AddPartitionsToTxnTopicResult(Struct):
 
 
 class AddPartitionsToTxnResponse(Message, key=24, versions="0-5", flexible="3+"):
-    """An error for each partition; `error_code` (v4) for the request as a whole."""
+    """An error code for each partition. v4 adds a top-level `error_code` for the whole request."""
 
     throttle_time_ms: int32 = 0
     error_code: int16 = v("4+", default=0, ignorable=True)

@@ -6,7 +6,11 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uint16, u
 
 
 class AddRaftVoterRequest(Message, key=80, versions="0-1", flexible="0+"):
-    """The new voter. With `ack_when_committed` false, the leader responds after writing the change (v1)."""
+    """The voter to add.
+
+    v1 adds `ack_when_committed`. If it is false, the leader responds once it has written the change, without waiting
+    for the commit.
+    """
 
     cluster_id: string | None
     timeout_ms: int32

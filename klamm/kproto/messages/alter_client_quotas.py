@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, float64, int16, int32, string
 
 
 class AlterClientQuotasRequest(Message, key=49, versions="0-1", flexible="1+"):
-    """Quotas of each entity to set or, with `remove`, to remove. An `entity_name` of null is the default entity."""
+    """The quotas to change for each entity.
+
+    A quota is removed if `remove` is true, and otherwise set. A null `entity_name` means the default entity.
+    """
 
     entries: list[EntryData]
     validate_only: bool

@@ -8,9 +8,11 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int8, int16, int32, 
 class AlterPartitionRequest(Message, key=56, versions="2-3", flexible="0+"):
     """The ISR that the leader proposes.
 
-    v3 has broker epochs, so that a restarted broker is refused (KIP-903). `partition_epoch` is the version of the state
-    that the change is based on. `leader_recovery_state` 1: the leader was elected uncleanly and has not recovered
-    (KIP-704).
+    `partition_epoch` is the version of the partition state that the change is based on. `leader_recovery_state` is 1 if
+    the leader was elected uncleanly and has not recovered (KIP-704).
+
+    v3 adds the broker epoch of each ISR member, so that the controller can reject a broker that has restarted
+    (KIP-903).
     """
 
     broker_id: int32
@@ -35,7 +37,7 @@ class AlterPartitionRequest(Message, key=56, versions="2-3", flexible="0+"):
 
 
 class AlterPartitionResponse(Message, key=56, versions="2-3", flexible="0+"):
-    """The current state according to the controller, whether changed or not."""
+    """Each partition's current state according to the controller, whether or not the request changed it."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

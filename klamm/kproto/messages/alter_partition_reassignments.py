@@ -6,9 +6,9 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class AlterPartitionReassignmentsRequest(Message, key=45, versions="0-1", flexible="0+"):
-    """The target replicas of each partition, the preferred leader first; null cancels a reassignment.
+    """The target replicas of each partition, with the preferred leader first. A null list cancels a reassignment.
 
-    `allow_replication_factor_change` false refuses to change the number of replicas (v1, KIP-860).
+    v1 adds `allow_replication_factor_change`. If it is false, a change in the number of replicas is rejected (KIP-860).
     """
 
     timeout_ms: int32 = 60000

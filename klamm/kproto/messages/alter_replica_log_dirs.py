@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string
 
 
 class AlterReplicaLogDirsRequest(Message, key=34, versions="1-2", flexible="2+"):
-    """The partitions to move to each directory, by its absolute `path`."""
+    """The partitions to move to each log directory. A directory is identified by its absolute `path`."""
 
     dirs: list[AlterReplicaLogDir]
 

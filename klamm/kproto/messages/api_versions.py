@@ -6,9 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class ApiVersionsRequest(Message, key=18, versions="0-5", flexible="3+"):
-    """Request the supported APIs and versions. v3 has the name and version of the client software (KIP-511).
+    """Request the supported APIs and versions.
 
-    v5 has the cluster and the node that the client expects at this address: null and -1 if it does not know (KIP-1242).
+    v3 adds the name and version of the client software (KIP-511). v5 adds the cluster id and node id that the client
+    expects at this address (KIP-1242). They are null and -1 if the client does not know them.
     """
 
     client_software_name: string = v("3+", default="", ignorable=True)
@@ -18,11 +19,13 @@ class ApiVersionsRequest(Message, key=18, versions="0-5", flexible="3+"):
 
 
 class ApiVersionsResponse(Message, key=18, versions="0-5", flexible="3+"):
-    """Version ranges of the APIs, and the features of the cluster.
+    """The supported version range of each API, and the cluster's features.
 
-    A broker that does not support the version of the request responds in version 0, with UNSUPPORTED_VERSION and its
-    range for ApiVersions; the client then repeats the request. `finalized_features_epoch` is -1 if the features are
-    unknown (v3, KIP-584). v4 can have features with a minimum version of 0.
+    If the broker does not support the request's version, it responds in version 0 with UNSUPPORTED_VERSION and its own
+    version range for ApiVersions. The client then retries.
+
+    v3 adds the features (KIP-584). `finalized_features_epoch` is -1 if they are unknown. From v4, the response can
+    include features whose minimum version is 0.
     """
 
     error_code: int16

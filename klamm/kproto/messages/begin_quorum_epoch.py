@@ -6,7 +6,7 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, string
 
 
 class BeginQuorumEpochRequest(Message, key=53, versions="0-1", flexible="1+"):
-    """The leader and its epoch. v1 has its addresses and the receiving voter (KIP-853)."""
+    """The new leader and its epoch. v1 adds the leader's addresses and identifies the receiving voter (KIP-853)."""
 
     cluster_id: string | None = None
     voter_id: int32 = v("1+", default=-1, ignorable=True)
@@ -30,7 +30,7 @@ class BeginQuorumEpochRequest(Message, key=53, versions="0-1", flexible="1+"):
 
 
 class BeginQuorumEpochResponse(Message, key=53, versions="0-1", flexible="1+"):
-    """The leader and epoch that the voter knows. The error is FENCED_LEADER_EPOCH if its epoch is newer."""
+    """The leader and epoch that the voter knows. The error is FENCED_LEADER_EPOCH if the voter's epoch is newer."""
 
     error_code: int16
     topics: list[TopicData]

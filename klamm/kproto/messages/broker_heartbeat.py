@@ -1,4 +1,4 @@
-"""BrokerHeartbeat (API 63): a broker is alive, and requests to be unfenced or to stop (KIP-631)."""
+"""BrokerHeartbeat (API 63): a broker reports that it is alive, and can ask to be unfenced or to shut down (KIP-631)."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from klamm.kproto.schema import Message, int16, int32, int64, uuid, v
 
 
 class BrokerHeartbeatRequest(Message, key=63, versions="0-2", flexible="0+"):
-    """The offset up to which the broker has read the metadata log, and its requested state.
+    """The offset up to which the broker has read the metadata log, and the state that the broker requests.
 
-    v1 has failed directories (KIP-858), v2 cordoned ones, which accept no new partitions (KIP-1066).
+    v1 adds the failed log directories (KIP-858). v2 adds the cordoned directories, which accept no new partitions
+    (KIP-1066).
     """
 
     broker_id: int32

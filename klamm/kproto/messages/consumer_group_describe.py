@@ -23,10 +23,10 @@ class Assignment(Struct):
 
 
 class ConsumerGroupDescribeResponse(Message, key=69, versions="0-1", flexible="0+"):
-    """Each group with its members, their current and target assignments.
+    """Each group with its members, and their current and target assignments.
 
-    `group_state`: Empty, Assigning, Reconciling, Stable or Dead. `member_type` (v1, KIP-1099): 0 classic, 1 consumer,
-    -1 unknown.
+    `group_state` is Empty, Assigning, Reconciling, Stable or Dead. v1 adds `member_type`, which is 0 for the classic
+    protocol, 1 for the consumer protocol and -1 if unknown (KIP-1099).
     """
 
     throttle_time_ms: int32 = 0

@@ -1,4 +1,7 @@
-"""ConsumerGroupHeartbeat (API 68): join, stay in and leave a consumer group; the broker assigns (KIP-848)."""
+"""ConsumerGroupHeartbeat (API 68): join, stay in and leave a consumer group (KIP-848).
+
+In this protocol, the broker computes the assignment.
+"""
 
 from __future__ import annotations
 
@@ -6,11 +9,13 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uuid, v
 
 
 class ConsumerGroupHeartbeatRequest(Message, key=68, versions="0-1", flexible="0+"):
-    """The only request of a member. Fields that have not changed since the last one can be null or -1.
+    """A member's heartbeat, which also serves to join and leave the group.
 
-    `member_epoch`: 0 joins, -1 leaves, -2 leaves temporarily as a static member, else the epoch of the last response.
-    `topic_partitions` are the partitions that the member owns now. v1 has a regular expression as subscription, and
-    members choose their own ids, as UUIDs (KIP-1082).
+    Fields that have not changed since the last heartbeat can be null or -1. `member_epoch` is 0 to join, -1 to leave,
+    -2 to leave temporarily as a static member, and otherwise the epoch from the last response. `topic_partitions` are
+    the partitions that the member currently owns.
+
+    From v1, a member can subscribe with a regular expression, and generates its own id as a UUID (KIP-1082).
     """
 
     group_id: string
@@ -35,10 +40,10 @@ class TopicPartitions(Struct):
 
 
 class ConsumerGroupHeartbeatResponse(Message, key=68, versions="0-1", flexible="0+"):
-    """The member's epoch and, if it changed, its target assignment.
+    """The member's epoch, and its target assignment if that has changed.
 
-    After FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID, the member releases all partitions and joins again.
-    `heartbeat_interval_ms`: time until the next request.
+    `heartbeat_interval_ms` is the time until the next heartbeat is due. After FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID,
+    the member releases all partitions and rejoins.
     """
 
     throttle_time_ms: int32 = 0

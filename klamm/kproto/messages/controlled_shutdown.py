@@ -6,8 +6,8 @@ from klamm.kproto.schema import Message
 
 
 class ControlledShutdownRequest(Message, key=7, versions="none"):
-    """No versions remain: brokers sent it to the controller before KRaft."""
+    """An obsolete request without supported versions. Before KRaft, brokers sent it to the controller."""
 
 
 class ControlledShutdownResponse(Message, key=7, versions="none"):
-    """No versions remain."""
+    """An obsolete response without supported versions."""

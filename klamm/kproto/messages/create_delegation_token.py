@@ -1,4 +1,4 @@
-"""CreateDelegationToken (API 38): create a token that replaces credentials (KIP-48)."""
+"""CreateDelegationToken (API 38): create a token that a client can log in with instead of credentials (KIP-48)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,11 @@ class CreateDelegationTokenRequest(Message, key=38, versions="1-3", flexible="2+
 
 
 class CreateDelegationTokenResponse(Message, key=38, versions="1-3", flexible="2+"):
-    """The token: `token_id` is the SCRAM user, the base64 form of `hmac` its password. Times in ms since 1970."""
+    """The new token.
+
+    To log in with SCRAM, a client uses `token_id` as the user name and `hmac` in base64 as the password. Times are in
+    ms since 1970.
+    """
 
     error_code: int16
     principal_type: string

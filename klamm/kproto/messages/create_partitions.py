@@ -6,7 +6,11 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string
 
 
 class CreatePartitionsRequest(Message, key=37, versions="0-3", flexible="2+"):
-    """`count` is the new total. With `assignments` null, the controller chooses the brokers of the new partitions."""
+    """The topics to add partitions to.
+
+    `count` is a topic's new total number of partitions. If `assignments` is null, the controller chooses the brokers
+    for the new partitions.
+    """
 
     topics: list[CreatePartitionsTopic]
     timeout_ms: int32
@@ -22,7 +26,7 @@ class CreatePartitionsRequest(Message, key=37, versions="0-3", flexible="2+"):
 
 
 class CreatePartitionsResponse(Message, key=37, versions="0-3", flexible="2+"):
-    """An error for each topic. v3 can be refused because of a quota (KIP-599)."""
+    """An error code for each topic. From v3, a topic can be rejected because a quota is exceeded (KIP-599)."""
 
     throttle_time_ms: int32 = 0
     results: list[CreatePartitionsTopicResult]

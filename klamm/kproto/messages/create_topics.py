@@ -34,10 +34,10 @@ class CreateTopicsRequest(Message, key=19, versions="2-7", flexible="5+"):
 
 
 class CreateTopicsResponse(Message, key=19, versions="2-7", flexible="5+"):
-    """An error for each topic, or its properties.
+    """For each topic, an error code or the properties of the new topic.
 
-    v5 has partitions, replicas and settings (KIP-525), or `topic_config_error_code` if the client is not authorized to
-    see them. v7 has the topic id (KIP-516).
+    v5 adds the number of partitions, the replication factor and the settings (KIP-525). If the client is not authorized
+    to see them, `topic_config_error_code` is set instead. v7 adds the topic id (KIP-516).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)

@@ -12,7 +12,7 @@ class DeleteGroupsRequest(Message, key=42, versions="0-3", flexible="2+"):
 
 
 class DeleteGroupsResponse(Message, key=42, versions="0-3", flexible="2+"):
-    """An error for each group: NON_EMPTY_GROUP while it has members. v3 has a message with it."""
+    """An error code for each group, such as NON_EMPTY_GROUP if the group has members. v3 adds an error message."""
 
     throttle_time_ms: int32 = 0
     results: list[DeletableGroupResult]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string
 
 
 class DeleteRecordsRequest(Message, key=21, versions="0-2", flexible="2+"):
-    """Delete records before an offset, or before the high watermark for -1. Sent to the leader of each partition."""
+    """Delete the records before an offset. The offset -1 means the high watermark. The request goes to the leader."""
 
     topics: list[DeleteRecordsTopic]
     timeout_ms: int32
@@ -21,7 +21,7 @@ class DeleteRecordsRequest(Message, key=21, versions="0-2", flexible="2+"):
 
 
 class DeleteRecordsResponse(Message, key=21, versions="0-2", flexible="2+"):
-    """The lowest log start offset of all replicas of each partition; -1 with an error."""
+    """For each partition, the lowest log start offset among its replicas, or -1 on error."""
 
     throttle_time_ms: int32 = 0
     topics: list[DeleteRecordsTopicResult]

@@ -18,7 +18,10 @@ class DeleteTopicsRequest(Message, key=20, versions="1-6", flexible="4+"):
 
 
 class DeleteTopicsResponse(Message, key=20, versions="1-6", flexible="4+"):
-    """An error for each topic; v5 with a message (KIP-599). `name` is null if the client may not see it."""
+    """An error code for each topic.
+
+    v5 adds an error message (KIP-599). `name` is null if the client is not authorized to see the topic's name.
+    """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)
     responses: list[DeletableTopicResult]

@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, float64, int8, int16, int32, st
 
 
 class DescribeClientQuotasRequest(Message, key=48, versions="0-1", flexible="1+"):
-    """A filter for entities.
+    """A filter that selects quota entities.
 
-    `entity_type`: "user", "client-id" or "ip". `match_type`: 0 this name, 1 the default entity, 2 any name. `strict`
-    excludes entities with additional types.
+    `entity_type` is "user", "client-id" or "ip". `match_type` is 0 to match the given name, 1 to match the default
+    entity, and 2 to match any name. If `strict` is true, entities that also have types not in the filter are excluded.
     """
 
     components: list[ComponentData]

@@ -6,7 +6,11 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class DescribeClusterRequest(Message, key=60, versions="0-2", flexible="0+"):
-    """Request the brokers (`endpoint_type` 1) or controllers (2; v1, KIP-919). v2 can add fenced brokers (KIP-1073)."""
+    """Request the cluster's brokers or controllers.
+
+    v1 adds `endpoint_type`, which is 1 for brokers and 2 for controllers (KIP-919). From v2, the client can ask to
+    include fenced brokers (KIP-1073).
+    """
 
     include_cluster_authorized_operations: bool
     endpoint_type: int8 = v("1+", default=1)
@@ -14,7 +18,10 @@ class DescribeClusterRequest(Message, key=60, versions="0-2", flexible="0+"):
 
 
 class DescribeClusterResponse(Message, key=60, versions="0-2", flexible="0+"):
-    """Nodes with their addresses for the listener of the request. `cluster_authorized_operations` as in Metadata."""
+    """The nodes, with their addresses on the listener that received the request.
+
+    `cluster_authorized_operations` is a bit field, as in Metadata.
+    """
 
     throttle_time_ms: int32 = 0
     error_code: int16

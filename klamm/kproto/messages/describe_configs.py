@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class DescribeConfigsRequest(Message, key=32, versions="1-4", flexible="4+"):
-    """Request settings. `configuration_keys` null: all settings of a resource.
+    """Request the settings of resources. If `configuration_keys` is null, all of a resource's settings are returned.
 
-    `resource_type`: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group. For a broker, an empty
-    `resource_name` means the default of all brokers. v3 has `include_documentation` (KIP-569).
+    `resource_type` is 2 (topic), 4 (broker), 8 (broker logger), 16 (client metrics) or 32 (group). For a broker, an
+    empty `resource_name` means the cluster-wide defaults. v3 adds `include_documentation` (KIP-569).
     """
 
     resources: list[DescribeConfigsResource]
@@ -23,11 +23,14 @@ class DescribeConfigsRequest(Message, key=32, versions="1-4", flexible="4+"):
 
 
 class DescribeConfigsResponse(Message, key=32, versions="1-4", flexible="4+"):
-    """The settings with their sources. Sensitive ones have a null value.
+    """The settings with their sources. Sensitive settings have a null value.
 
-    `config_source`: 1 topic, 2 dynamic broker, 3 dynamic default of all brokers, 4 static broker (its file), 5 default,
-    6 logger, 7 client metrics, 8 group. `synonyms` are the values from all sources, the effective one first (KIP-226).
-    `config_type` (v3, KIP-569): 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password.
+    `config_source` is 1 (topic), 2 (dynamic broker), 3 (dynamic cluster-wide default), 4 (the broker's static
+    configuration), 5 (default), 6 (logger), 7 (client metrics) or 8 (group). `synonyms` lists the values from all
+    sources, with the effective value first (KIP-226).
+
+    v3 adds `config_type` (KIP-569), which is 1 (boolean), 2 (string), 3 (int), 4 (short), 5 (long), 6 (double), 7
+    (list), 8 (class) or 9 (password).
     """
 
     throttle_time_ms: int32 = 0

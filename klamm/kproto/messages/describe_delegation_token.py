@@ -16,7 +16,7 @@ class DescribeDelegationTokenRequest(Message, key=41, versions="1-3", flexible="
 
 
 class DescribeDelegationTokenResponse(Message, key=41, versions="1-3", flexible="2+"):
-    """The tokens. v3 has the requester of each (KIP-373)."""
+    """The matching tokens. v3 adds the principal that requested each token (KIP-373)."""
 
     error_code: int16
     tokens: list[DescribedDelegationToken]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class DescribeGroupsRequest(Message, key=15, versions="0-6", flexible="5+"):
-    """Groups by id. v3 can request the authorized operations (KIP-430)."""
+    """The ids of the groups to describe. From v3, the client can also request its authorized operations (KIP-430)."""
 
     groups: list[string]
     include_authorized_operations: bool = v("3+", default=False)
@@ -15,8 +15,10 @@ class DescribeGroupsRequest(Message, key=15, versions="0-6", flexible="5+"):
 class DescribeGroupsResponse(Message, key=15, versions="0-6", flexible="5+"):
     """Each group with its members, and their metadata and assignments as the members sent them.
 
-    `group_state`: Empty, PreparingRebalance, CompletingRebalance, Stable or Dead. Up to v5 an unknown group is shown as
-    Dead; v6 has GROUP_ID_NOT_FOUND and a message (KIP-1043). v4 has instance ids (KIP-345).
+    `group_state` is Empty, PreparingRebalance, CompletingRebalance, Stable or Dead.
+
+    v4 adds the instance ids of static members (KIP-345). Up to v5, an unknown group is shown as Dead. From v6, it gets
+    GROUP_ID_NOT_FOUND and an error message (KIP-1043).
     """
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)

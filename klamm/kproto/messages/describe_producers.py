@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string
 
 
 class DescribeProducersRequest(Message, key=61, versions="0", flexible="0+"):
-    """Partitions that the broker leads."""
+    """The partitions whose producers to describe. The receiving broker must be their leader."""
 
     topics: list[TopicRequest]
 
@@ -16,7 +16,7 @@ class DescribeProducersRequest(Message, key=61, versions="0", flexible="0+"):
 
 
 class DescribeProducersResponse(Message, key=61, versions="0", flexible="0+"):
-    """Producers with their epochs and last sequences, -1 if none.
+    """Each partition's producers, with their epochs and last sequence numbers. The sequence is -1 if there is none.
 
     `current_txn_start_offset` is -1 outside a transaction. A transaction that stays open blocks read-committed
     consumers.

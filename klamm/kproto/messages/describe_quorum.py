@@ -6,7 +6,7 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 
 
 class DescribeQuorumRequest(Message, key=55, versions="0-2", flexible="0+"):
-    """The partition is always 0 of __cluster_metadata."""
+    """Request the state of the quorum. The partition in the request is always partition 0 of __cluster_metadata."""
 
     topics: list[TopicData]
 
@@ -29,8 +29,8 @@ class ReplicaState(Struct):
 class DescribeQuorumResponse(Message, key=55, versions="0-2", flexible="0+"):
     """The state of the quorum according to its leader.
 
-    v1 has the times when each replica last fetched and was last caught up, in ms since 1970, -1 if unknown (KIP-836);
-    v2 directory ids and the addresses of the voters (KIP-853).
+    v1 adds the times when each replica last fetched and was last caught up (KIP-836). They are in ms since 1970, or -1
+    if unknown. v2 adds directory ids and the voters' addresses (KIP-853).
     """
 
     error_code: int16

@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions (API 75): topics with eligible leader replicas, in pages (KIP-966)."""
+"""DescribeTopicPartitions (API 75): describe topics page by page, including eligible leader replicas (KIP-966)."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, string
 
 
 class DescribeTopicPartitionsRequest(Message, key=75, versions="0", flexible="0+"):
-    """Topics by name, or an empty list for all, sorted by name. `cursor` is null for the first page.
+    """The names of the topics to describe. An empty list means all topics. The results are sorted by name.
 
-    The response has at most `response_partition_limit` partitions; the broker can have a lower limit.
+    `cursor` is null for the first page. The response has at most `response_partition_limit` partitions, and the broker
+    can apply a lower limit.
     """
 
     topics: list[TopicRequest]

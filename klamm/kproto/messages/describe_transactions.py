@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string
 
 
 class DescribeTransactionsRequest(Message, key=65, versions="0", flexible="0+"):
-    """Transactional ids that the broker coordinates."""
+    """The transactional ids to describe. The receiving broker must be their coordinator."""
 
     transactional_ids: list[string]
 

@@ -15,7 +15,10 @@ class DescribeUserScramCredentialsRequest(Message, key=50, versions="0", flexibl
 
 
 class DescribeUserScramCredentialsResponse(Message, key=50, versions="0", flexible="0+"):
-    """Mechanisms (1 SCRAM-SHA-256, 2 SCRAM-SHA-512) and iterations; never the secrets."""
+    """Each user's SCRAM mechanisms and iteration counts. The secrets are never returned.
+
+    `mechanism` is 1 for SCRAM-SHA-256 and 2 for SCRAM-SHA-512.
+    """
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, uint16, u
 
 
 class EndQuorumEpochRequest(Message, key=54, versions="0-1", flexible="1+"):
-    """The preferred candidates, the most caught-up first: by id (v0) or by id and directory (v1, KIP-853)."""
+    """The leader's preferred successors, with the most caught-up voter first.
+
+    v0 identifies them by node id. v1 identifies them by node id and directory id (KIP-853).
+    """
 
     cluster_id: string | None = None
     topics: list[TopicData]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, int64, string, v
 
 
 class EndTxnRequest(Message, key=26, versions="0-5", flexible="3+"):
-    """End the open transaction: `committed` true commits, false aborts."""
+    """End the open transaction. It is committed if `committed` is true, and otherwise aborted."""
 
     transactional_id: string
     producer_id: int64
@@ -15,10 +15,10 @@ class EndTxnRequest(Message, key=26, versions="0-5", flexible="3+"):
 
 
 class EndTxnResponse(Message, key=26, versions="0-5", flexible="3+"):
-    """The outcome is decided and logged. The markers are written to the partitions afterwards.
+    """Confirms that the coordinator has logged the outcome. The markers are written to the partitions afterwards.
 
-    v5 has the producer id and epoch for the next transaction, because every transaction increases the epoch (KIP-890);
-    -1 with an error.
+    v5 adds the producer id and epoch for the next transaction, because every transaction then bumps the epoch
+    (KIP-890). Both are -1 on error.
     """
 
     throttle_time_ms: int32 = 0

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16
 
 
 class EnvelopeRequest(Message, key=58, versions="0", flexible="0+"):
-    """The client's request with its header, its principal (DefaultPrincipalData) and its address as raw bytes."""
+    """The forwarded request with its header, and the client's principal (DefaultPrincipalData) and raw IP address."""
 
     request_data: bytes
     request_principal: bytes | None

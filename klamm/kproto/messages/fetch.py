@@ -19,18 +19,24 @@ from klamm.kproto.schema import (
 
 
 class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
-    """Read record batches from partitions, each from an offset on.
+    """Read record batches from partitions, starting at a given offset in each.
 
     The broker waits up to `max_wait_ms` until it has `min_bytes` in total. `max_bytes` and `partition_max_bytes` are
-    soft limits: the first batch is returned whole even if it is larger (KIP-74). `isolation_level`: 0 everything up to
-    the high watermark, 1 only committed records. Consumers leave `replica_id` (to v14) and `replica_state` (v15,
-    KIP-903) at -1.
+    soft limits: the first batch is returned whole even if it is larger (KIP-74). `isolation_level` is 0 to read
+    everything up to the high watermark, and 1 to read only committed records. Consumers leave `replica_id` at -1, and
+    likewise `replica_state`, which replaces it in v15 (KIP-903).
 
-    Sessions (v7, KIP-227): `session_id` 0 with `session_epoch` 0 requests a session, epoch -1 disables it. In a session
-    the client only sends changes, and removes partitions with `forgotten_topics_data`. v9 checks the leader epoch
-    (KIP-320); v10 has zstd (KIP-110); v11 `rack_id` to read from a near follower (KIP-392); v12 is flexible and detects
-    diverging logs (KIP-595); v13 has topic ids (KIP-516); v17 directory ids of quorum voters (KIP-853); v18 the
-    follower's high watermark (KIP-1166).
+    v7 adds fetch sessions (KIP-227). A `session_id` and `session_epoch` of 0 request a new session, and an epoch of -1
+    fetches without a session. Within a session, the client sends only changes, and removes partitions with
+    `forgotten_topics_data`.
+
+    - v9 adds a check of the leader epoch (KIP-320).
+    - v10 allows zstd compression (KIP-110).
+    - v11 adds `rack_id`, so that a consumer can read from a nearby follower (KIP-392).
+    - v12 is the first flexible version, and detects diverging logs (KIP-595).
+    - v13 identifies topics by id (KIP-516).
+    - v17 adds the directory ids of quorum voters (KIP-853).
+    - v18 adds the follower's high watermark (KIP-1166).
     """
 
     cluster_id: string | None = v("12+", default=None, tag=0, ignorable=True)
@@ -80,12 +86,14 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
 
 
 class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
-    """Each partition's record batches, exactly as in the log, so the first can begin before the requested offset.
+    """Each partition's record batches, exactly as in the log. The first batch can begin before the requested offset.
 
-    In a session, unchanged partitions are omitted. Consumers can read up to `high_watermark`, or up to
-    `last_stable_offset` with read_committed. `aborted_transactions` (null or empty if there are none) tells such
-    consumers which batches to skip. A `preferred_read_replica` other than -1 redirects the consumer to that broker
-    (v11, KIP-392). v16 adds the addresses of new leaders (KIP-951).
+    In a session, unchanged partitions are omitted. Consumers can read up to `high_watermark`, and read-committed
+    consumers up to `last_stable_offset`. `aborted_transactions` tells read-committed consumers which batches to skip,
+    and is null or empty if there are none.
+
+    From v11, a `preferred_read_replica` other than -1 redirects the consumer to that broker (KIP-392). v16 adds the
+    addresses of new leaders (KIP-951).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)
@@ -113,9 +121,9 @@ class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
             records: RecordBytes | None
 
             class EpochEndOffset(Struct):
-                """Where the follower must truncate its log.
+                """The epoch and offset at which the follower must truncate its diverging log.
 
-                If the logs agree, both fields are -1 and it is not sent.
+                If the logs do not diverge, both fields are -1 and the struct is not sent.
                 """
 
                 epoch: int32 = -1

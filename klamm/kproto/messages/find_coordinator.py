@@ -18,9 +18,10 @@ class FindCoordinatorRequest(Message, key=10, versions="0-6", flexible="3+"):
 
 
 class FindCoordinatorResponse(Message, key=10, versions="0-6", flexible="3+"):
-    """The coordinator's node and address, for each key from v4 on.
+    """The coordinator's node id and address. From v4, the response has one coordinator for each requested key.
 
-    COORDINATOR_NOT_AVAILABLE (with `node_id` -1) can be retried: the internal topic may not exist yet.
+    The error COORDINATOR_NOT_AVAILABLE comes with a `node_id` of -1. It is retriable, because the internal topic may
+    not exist yet.
     """
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)

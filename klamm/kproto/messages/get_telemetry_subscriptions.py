@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int8, int16, int32, string, uuid
 
 
 class GetTelemetrySubscriptionsRequest(Message, key=71, versions="0", flexible="0+"):
-    """The client's id, or zero to get a new one."""
+    """The client's instance id. A client without an id sends the zero UUID, and the broker assigns an id."""
 
     client_instance_id: uuid
 

@@ -1,4 +1,4 @@
-"""Heartbeat (API 12): a member of a classic group is alive."""
+"""Heartbeat (API 12): a member of a classic group reports that it is alive."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, string, v
 
 
 class HeartbeatRequest(Message, key=12, versions="0-4", flexible="4+"):
-    """Keep the session alive; v3 names the static member (KIP-345)."""
+    """Keep the member's session alive. v3 adds the instance id of a static member (KIP-345)."""
 
     group_id: string
     generation_id: int32

@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class IncrementalAlterConfigsRequest(Message, key=44, versions="0-1", flexible="1+"):
-    """Change settings without affecting others. `validate_only` changes nothing.
+    """Change individual settings and keep all others. If `validate_only` is true, the changes are only checked.
 
-    `config_operation`: 0 set, 1 delete (reset to the default), 2 append to a list, 3 subtract from a list.
-    `resource_type` as in DescribeConfigs.
+    `config_operation` is 0 to set, 1 to delete (reset to the default), 2 to append to a list, and 3 to subtract from a
+    list. `resource_type` has the same codes as in DescribeConfigs.
     """
 
     resources: list[AlterConfigsResource]

@@ -6,12 +6,14 @@ from klamm.kproto.schema import Message, int16, int32, int64, string, v
 
 
 class InitProducerIdRequest(Message, key=22, versions="0-6", flexible="2+"):
-    """Request a producer id, or a higher epoch for the one of a `transactional_id`.
+    """Request a new producer id, or a higher epoch for the producer id of a `transactional_id`.
 
-    `transactional_id` is null for a producer that is only idempotent; any broker serves it. A transactional producer
-    sends the request to its coordinator, which fences earlier producers, and aborts transactions that are open for
-    longer than `transaction_timeout_ms`. v3 can have the current id and epoch of the producer, else -1 (KIP-360). v6,
-    still unstable, has two-phase commit (KIP-939).
+    `transactional_id` is null for a producer that is only idempotent, and any broker can serve such a request. A
+    transactional producer sends the request to its coordinator. The coordinator fences earlier producers, and aborts
+    transactions that stay open for longer than `transaction_timeout_ms`.
+
+    v3 adds the producer's current id and epoch, which are -1 if it has none (KIP-360). v6 adds two-phase commit, and is
+    still unstable (KIP-939).
     """
 
     transactional_id: string | None
@@ -26,7 +28,7 @@ class InitProducerIdResponse(Message, key=22, versions="0-6", flexible="2+"):
     """The producer id and epoch, or -1 on error.
 
     CONCURRENT_TRANSACTIONS means that the previous transaction is still completing, and the client should retry. v6
-    adds the prepared transaction that was kept (KIP-939).
+    adds the producer id and epoch of a prepared transaction that the client asked to keep (KIP-939).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)

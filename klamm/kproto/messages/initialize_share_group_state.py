@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, uu
 
 
 class InitializeShareGroupStateRequest(Message, key=83, versions="0", flexible="0+"):
-    """The start offset of each partition. With -1, the partition's leader chooses it."""
+    """The initial start offset of each share partition. If the offset is -1, the partition's leader chooses it."""
 
     group_id: string
     topics: list[InitializeStateData]

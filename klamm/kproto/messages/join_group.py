@@ -8,12 +8,15 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 class JoinGroupRequest(Message, key=11, versions="0-9", flexible="6+"):
     """Join a classic group. The response is sent when all members have joined, or after the rebalance timeout.
 
-    `session_timeout_ms`: how long the member can be silent. `rebalance_timeout_ms`: how long a rebalance waits for it
-    (v1, KIP-62; -1: the session timeout). `protocols` are the supported assignors in order of preference, each with
-    metadata; for consumers that is a ConsumerProtocolSubscription.
+    `session_timeout_ms` is how long the member may go without a heartbeat. `protocols` lists the supported assignors in
+    order of preference. Each has metadata, which for consumers is a ConsumerProtocolSubscription. `member_id` is empty
+    when the member joins for the first time.
 
-    An empty `member_id` joins for the first time; since v4 the response has MEMBER_ID_REQUIRED and an id to join with
-    (KIP-394). v5 `group_instance_id` makes a member static (KIP-345), v8 has a `reason` for the log (KIP-800).
+    - v1 adds `rebalance_timeout_ms`, the time that a rebalance waits for the member (KIP-62). If it is -1, the session
+      timeout is used.
+    - From v4, a first join gets MEMBER_ID_REQUIRED and the member id to rejoin with (KIP-394).
+    - v5 adds `group_instance_id`, which makes the member static (KIP-345).
+    - v8 adds a `reason` for the broker to log (KIP-800).
     """
 
     group_id: string
@@ -31,11 +34,13 @@ class JoinGroupRequest(Message, key=11, versions="0-9", flexible="6+"):
 
 
 class JoinGroupResponse(Message, key=11, versions="0-9", flexible="6+"):
-    """The new generation, its leader and the common protocol of all members.
+    """The new generation, its leader, and the protocol that all members support.
 
-    Only the leader gets `members` with their metadata. It computes the assignment and sends it in SyncGroup, unless
-    `skip_assignment` is set because the assignment has not changed (v9, KIP-814). v7 has the protocol type, and null
-    for the names with an error (KIP-559).
+    Only the leader receives `members` with their metadata. The leader computes the assignment and sends it in
+    SyncGroup.
+
+    v7 adds the protocol type, and makes the protocol type and name null on error (KIP-559). v9 adds `skip_assignment`,
+    which tells the leader not to compute an assignment because it has not changed (KIP-814).
     """
 
     throttle_time_ms: int32 = v("2+", default=0, ignorable=True)

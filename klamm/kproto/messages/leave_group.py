@@ -6,9 +6,12 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class LeaveGroupRequest(Message, key=13, versions="0-5", flexible="4+"):
-    """Remove one member, or several since v3, static ones by their `group_instance_id` (KIP-345).
+    """Remove members from a classic group.
 
-    v5 has a `reason` for each (KIP-800). Static consumers do not send it when they stop, because they will rejoin.
+    Up to v2, the request names one member. From v3, it can name several, and identifies static members by
+    `group_instance_id` (KIP-345). v5 adds a `reason` for each member (KIP-800).
+
+    Static consumers do not send this request when they stop, because they will rejoin.
     """
 
     group_id: string

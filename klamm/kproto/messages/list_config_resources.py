@@ -6,7 +6,11 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class ListConfigResourcesRequest(Message, key=74, versions="0-1", flexible="0+"):
-    """v0 lists client metrics subscriptions (KIP-1000), v1 the requested types, or all (KIP-1142)."""
+    """Request the resources that have settings.
+
+    v0 lists only client metrics subscriptions (KIP-1000). v1 lists the resources of the requested types, or of all
+    types if none is requested (KIP-1142).
+    """
 
     resource_types: list[int8] = v("1+", default=[])
 

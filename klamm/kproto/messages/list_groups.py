@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class ListGroupsRequest(Message, key=16, versions="0-5", flexible="3+"):
-    """Groups with certain states (v4, KIP-518) and types (v5, KIP-848). An empty filter matches all."""
+    """Request the broker's groups.
+
+    v4 adds a filter by state (KIP-518), and v5 a filter by group type (KIP-848). An empty filter matches all groups.
+    """
 
     states_filter: list[string] = v("4+", default=[])
     types_filter: list[string] = v("5+", default=[])

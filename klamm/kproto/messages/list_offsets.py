@@ -6,12 +6,18 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class ListOffsetsRequest(Message, key=2, versions="1-11", flexible="6+"):
-    """The offset of the first record at or after a timestamp, or of a special position in the log.
+    """Request the offset of the first record at or after a timestamp, or the offset of a special position in the log.
 
-    `timestamp` in ms since 1970, or -1 latest, -2 earliest, -3 the record with the greatest timestamp (v7, KIP-734), -4
-    earliest on local disk (v8, KIP-405), -5 last in remote storage (v9, KIP-1005), -6 earliest not yet uploaded (v11,
-    KIP-1023). With `isolation_level` 1, the latest offset is the last stable one. `replica_id` is -1 for clients.
-    `timeout_ms` (v10, KIP-1075) limits a lookup in remote storage.
+    `timestamp` is in ms since 1970, or one of these values:
+
+    - -1 for the latest offset. If `isolation_level` is 1, this is the last stable offset.
+    - -2 for the earliest offset.
+    - -3 for the record with the greatest timestamp (v7, KIP-734).
+    - -4 for the earliest offset on local disk (v8, KIP-405).
+    - -5 for the last offset in remote storage (v9, KIP-1005).
+    - -6 for the earliest offset that has not been uploaded yet (v11, KIP-1023).
+
+    `replica_id` is -1 for clients. v10 adds `timeout_ms`, which limits a lookup in remote storage (KIP-1075).
     """
 
     replica_id: int32
@@ -30,9 +36,10 @@ class ListOffsetsRequest(Message, key=2, versions="1-11", flexible="6+"):
 
 
 class ListOffsetsResponse(Message, key=2, versions="1-11", flexible="6+"):
-    """An offset for each partition; `offset` and `timestamp` are -1 if all records are older.
+    """An offset for each partition.
 
-    `timestamp` is also -1 for the latest and the earliest offset. v4 has the leader epoch of the offset (KIP-320).
+    `offset` and `timestamp` are -1 if all records are older than the requested timestamp. `timestamp` is also -1 if the
+    latest or earliest offset was requested. v4 adds the leader epoch of the offset (KIP-320).
     """
 
     throttle_time_ms: int32 = v("2+", default=0, ignorable=True)

@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class ListTransactionsRequest(Message, key=66, versions="0-2", flexible="0+"):
-    """Filters. An empty one matches all.
+    """Filters that select the transactions to list. An empty filter matches all transactions.
 
-    `duration_filter` (v1, KIP-994): only transactions that run longer than this, in ms; -1 for all. v2 filters ids by a
-    regular expression (KIP-1152).
+    v1 adds `duration_filter` (KIP-994), which selects transactions that have been running for longer than this many ms.
+    It is disabled by -1. v2 can filter transactional ids by a regular expression (KIP-1152).
     """
 
     state_filters: list[string]
@@ -19,7 +19,7 @@ class ListTransactionsRequest(Message, key=66, versions="0-2", flexible="0+"):
 
 
 class ListTransactionsResponse(Message, key=66, versions="0-2", flexible="0+"):
-    """Transactions, and the states of the filter that the broker does not support."""
+    """The matching transactions, and any state names in the request's filter that the broker does not know."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -6,11 +6,15 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, string
 
 
 class MetadataRequest(Message, key=3, versions="0-13", flexible="9+"):
-    """Topics by name or, since v12, by id (KIP-516).
+    """Request the brokers and the metadata of topics.
 
-    `topics` null requests all topics (in v0 an empty list), an empty list only the brokers. `allow_auto_topic_creation`
-    false avoids creating missing topics (v4). v8 can request the authorized operations (KIP-430); since v11
-    DescribeCluster has those of the cluster (KIP-700).
+    If `topics` is null, all topics are returned. An empty list requests only the brokers, except in v0, where it
+    requests all topics.
+
+    - v4 adds `allow_auto_topic_creation`. If it is false, missing topics are not created.
+    - v8 can request the client's authorized operations on the topics and on the cluster (KIP-430).
+    - v11 drops the cluster's authorized operations, which DescribeCluster returns instead (KIP-700).
+    - v12 can identify topics by id instead of by name (KIP-516).
     """
 
     topics: list[MetadataRequestTopic] | None = v(nullable="1+")

@@ -6,12 +6,16 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 
 
 class OffsetCommitRequest(Message, key=8, versions="2-10", flexible="8+"):
-    """The next offset to read for each partition, with an optional string from the client.
+    """Commit the next offset to read for each partition, with an optional metadata string from the client.
 
-    `generation_id_or_member_epoch` is a classic group's generation, or the member's epoch in a consumer group (v9,
-    KIP-848). With -1 and an empty `member_id`, a client that is not a member commits, which requires an empty group.
-    `committed_leader_epoch` is -1 if unknown (v6, KIP-320). `retention_time_ms` was removed after v4 (KIP-211). v7 has
-    static members (KIP-345), v10 topic ids instead of names (KIP-848).
+    `generation_id_or_member_epoch` is the generation of a classic group, or the member's epoch in a consumer group (v9,
+    KIP-848). A client that is not a member sends -1 and an empty `member_id`, and can only commit while the group is
+    empty.
+
+    - v5 removes `retention_time_ms` (KIP-211).
+    - v6 adds `committed_leader_epoch`, which is -1 if unknown (KIP-320).
+    - v7 adds the instance id of a static member (KIP-345).
+    - v10 identifies topics by id instead of by name (KIP-848).
     """
 
     group_id: string
@@ -34,7 +38,7 @@ class OffsetCommitRequest(Message, key=8, versions="2-10", flexible="8+"):
 
 
 class OffsetCommitResponse(Message, key=8, versions="2-10", flexible="8+"):
-    """An error code for each partition, also for errors of the whole group."""
+    """An error code for each partition. An error that affects the whole group is repeated for every partition."""
 
     throttle_time_ms: int32 = v("3+", default=0, ignorable=True)
     topics: list[OffsetCommitResponseTopic]

@@ -6,10 +6,13 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 
 
 class OffsetFetchRequest(Message, key=9, versions="1-10", flexible="6+"):
-    """One group, or several since v8 (KIP-709).
+    """Request the committed offsets of one group, or from v8 of several groups (KIP-709).
 
-    `topics` null: all partitions of a group (v2). With `require_stable`, the response is UNSTABLE_OFFSET_COMMIT while a
-    transaction has pending offsets (v7, KIP-447). v9 has the requesting member and its epoch (KIP-848), v10 topic ids.
+    - From v2, a null `topics` requests all of the group's partitions.
+    - v7 adds `require_stable` (KIP-447). If it is true, a partition gets UNSTABLE_OFFSET_COMMIT while a transaction
+      has pending offsets for it.
+    - v9 adds the requesting member and its epoch (KIP-848).
+    - v10 identifies topics by id.
     """
 
     group_id: string = v("0-7", default="")
@@ -34,10 +37,10 @@ class OffsetFetchRequest(Message, key=9, versions="1-10", flexible="6+"):
 
 
 class OffsetFetchResponse(Message, key=9, versions="1-10", flexible="6+"):
-    """Committed offsets. `committed_offset` is -1 without an error if there is none.
+    """The committed offsets. A partition without a committed offset has the offset -1 and no error.
 
-    `committed_leader_epoch` is -1 if it was not committed (v5, KIP-320). `topics` and `error_code` are at the top level
-    up to v7, then in each group.
+    v5 adds `committed_leader_epoch`, which is -1 if no epoch was committed (KIP-320). Up to v7, `topics` and
+    `error_code` are at the top level. From v8, each group has its own.
     """
 
     throttle_time_ms: int32 = v("3+", default=0, ignorable=True)

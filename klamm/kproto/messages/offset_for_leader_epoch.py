@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class OffsetForLeaderEpochRequest(Message, key=23, versions="2-4", flexible="4+"):
-    """The `leader_epoch` of each partition.
+    """Request the end offset of a `leader_epoch` for each partition.
 
-    `current_leader_epoch` -1 disables the check that the client knows the current leader. `replica_id`: a follower's
-    id, -1 a consumer, -2 (the default) a debugging client.
+    A `current_leader_epoch` of -1 disables the check that the client knows the current leader. `replica_id` is a
+    follower's broker id, -1 for a consumer, or -2 (the default) for a debugging client.
     """
 
     replica_id: int32 = v("3+", default=-2, ignorable=True)

@@ -8,13 +8,16 @@ from klamm.kproto.schema import MISSING, ZERO_UUID, Message, RecordBytes, Struct
 class ProduceRequest(Message, key=0, versions="3-13", flexible="9+"):
     """Append a record batch to each partition. The request goes to the leader of the partitions.
 
-    `acks`: 0 (no response), 1 (the leader has the batch) or -1 (all in-sync replicas have it); `timeout_ms` limits the
-    wait for them. `transactional_id` is null outside a transaction. `records` is one v2 batch; the leader assigns its
-    base offset.
+    `acks` is 0 for no response, 1 to wait until the leader has the batch, and -1 to wait until all in-sync replicas
+    have it. `timeout_ms` limits the wait for the replicas. `transactional_id` is null outside a transaction. `records`
+    is one batch with magic 2, and the leader assigns its base offset.
 
-    v3 has transactions and v2 batches (KIP-98), v7 zstd (KIP-110), v9 is flexible, v11 can be refused with
-    TRANSACTION_ABORTABLE, v12 adds the partitions to the transaction implicitly (KIP-890), v13 has topic ids instead of
-    names (KIP-516).
+    - v3 adds transactions and batches with magic 2 (KIP-98).
+    - v7 allows zstd compression (KIP-110).
+    - v9 is the first flexible version.
+    - v11 can be rejected with TRANSACTION_ABORTABLE.
+    - v12 adds the partitions to the transaction implicitly (KIP-890).
+    - v13 identifies topics by id instead of by name (KIP-516).
     """
 
     transactional_id: string | None = None
@@ -35,10 +38,12 @@ class ProduceRequest(Message, key=0, versions="3-13", flexible="9+"):
 class ProduceResponse(Message, key=0, versions="3-13", flexible="9+"):
     """The base offset of each batch, or an error.
 
-    `base_offset` is -1 with an error. `log_append_time_ms` is -1 unless the topic uses log-append time. With
-    `log_start_offset` (v5) a producer can distinguish lost records from deleted ones. v8 lists the invalid records of a
-    batch (KIP-467); v10 has the current leader and its address if the client used another node (KIP-951).
-    `throttle_time_ms`: how long the client should pause because of its quota (KIP-219).
+    `base_offset` is -1 on error. `log_append_time_ms` is -1 unless the topic uses log-append time. `throttle_time_ms`
+    is how long the client should pause because of its quota (KIP-219).
+
+    - v5 adds `log_start_offset`, which lets a producer distinguish lost records from deleted records.
+    - v8 lists the invalid records of a batch (KIP-467).
+    - v10 adds the current leader and its address, for a client that sent the batch to another node (KIP-951).
     """
 
     responses: list[TopicProduceResponse]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int8, int16, int32, uuid
 
 
 class PushTelemetryRequest(Message, key=72, versions="0", flexible="0+"):
-    """`metrics` is an OpenTelemetry MetricsData message, compressed with `compression_type`."""
+    """A client's metrics. `metrics` is an OpenTelemetry MetricsData message, compressed with `compression_type`."""
 
     client_instance_id: uuid
     subscription_id: int32

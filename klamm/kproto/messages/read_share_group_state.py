@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class ReadShareGroupStateRequest(Message, key=84, versions="0", flexible="0+"):
-    """Partitions with the epoch of the requesting leader."""
+    """The share partitions whose state to read, each with the leader epoch of the requesting broker."""
 
     group_id: string
     topics: list[ReadStateData]
@@ -21,7 +21,10 @@ class ReadShareGroupStateRequest(Message, key=84, versions="0", flexible="0+"):
 
 
 class ReadShareGroupStateResponse(Message, key=84, versions="0", flexible="0+"):
-    """The start offset and the state of the records from there on: 0 available, 2 acknowledged, 4 archived."""
+    """Each share partition's start offset, and the delivery state of the records from that offset on.
+
+    The delivery state is 0 for available, 2 for acknowledged and 4 for archived.
+    """
 
     results: list[ReadStateResult]
 

@@ -21,7 +21,10 @@ class ReadShareGroupStateSummaryRequest(Message, key=87, versions="0-1", flexibl
 
 
 class ReadShareGroupStateSummaryResponse(Message, key=87, versions="0-1", flexible="0+"):
-    """Start offsets. v1 has the number of delivered records after them, -1 if unknown (KIP-1226)."""
+    """Each share partition's start offset.
+
+    v1 adds the number of records from the start offset on whose delivery is complete, or -1 if unknown (KIP-1226).
+    """
 
     results: list[ReadStateSummaryResult]
 

@@ -12,9 +12,9 @@ class SaslAuthenticateRequest(Message, key=36, versions="0-2", flexible="2+"):
 
 
 class SaslAuthenticateResponse(Message, key=36, versions="0-2", flexible="2+"):
-    """The response of the server's mechanism.
+    """The next message of the server's SASL mechanism.
 
-    `session_lifetime_ms` (v1, KIP-368): the client must authenticate again within this time; 0 for no limit.
+    v1 adds `session_lifetime_ms`, the time within which the client must re-authenticate (KIP-368). 0 means no limit.
     """
 
     error_code: int16

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class ShareAcknowledgeRequest(Message, key=79, versions="1-2", flexible="0+"):
-    """Batches of offsets with acknowledgements as in ShareFetch."""
+    """The offset ranges to acknowledge. The acknowledgement types are the same as in ShareFetch."""
 
     group_id: string | None = None
     member_id: string | None

@@ -8,9 +8,11 @@ from klamm.kproto.schema import Message, RecordBytes, Struct, int8, int16, int32
 class ShareFetchRequest(Message, key=78, versions="1-2", flexible="0+"):
     """Fetch and acknowledge records in one request.
 
-    `share_session_epoch`: 0 opens a session, -1 ends it. `acknowledge_types`: 0 gap, 1 accept, 2 release, 3 reject, 4
-    renew; one for the batch or one for each record. v2 can limit the records to `max_records` (`share_acquire_mode` 1,
-    KIP-1206), and renew acquired ones (KIP-1222).
+    `share_session_epoch` is 0 to open a session and -1 to close it. `acknowledge_types` has either one type for the
+    whole offset range or one for each record. The types are 0 (gap), 1 (accept), 2 (release), 3 (reject) and 4 (renew).
+
+    From v2, a `share_acquire_mode` of 1 makes `max_records` a strict limit (KIP-1206), and the client can renew its
+    acquisition locks (KIP-1222).
     """
 
     group_id: string | None = None

@@ -6,8 +6,8 @@ from klamm.kproto.schema import Message
 
 
 class StopReplicaRequest(Message, key=5, versions="none"):
-    """No versions remain: controllers sent it to brokers before KRaft."""
+    """An obsolete request without supported versions. Before KRaft, the controller sent it to brokers."""
 
 
 class StopReplicaResponse(Message, key=5, versions="none"):
-    """No versions remain."""
+    """An obsolete response without supported versions."""

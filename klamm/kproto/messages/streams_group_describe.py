@@ -7,7 +7,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class StreamsGroupDescribeRequest(Message, key=89, versions="0-1", flexible="0+"):
-    """Groups by id. v1 can also request the description that the application has sent."""
+    """The ids of the groups to describe. v1 can also request the topology description that the application has sent."""
 
     group_ids: list[string]
     include_authorized_operations: bool

@@ -34,10 +34,11 @@ class TaskIds(Struct):
 
 
 class StreamsGroupHeartbeatRequest(Message, key=88, versions="0-1", flexible="0+"):
-    """The only request of a member. Fields that have not changed since the last one can be null or -1.
+    """A member's heartbeat, which also serves to join and leave the group.
 
-    `member_epoch`: 0 joins, -1 leaves, -2 leaves temporarily as a static member. `topology` describes the application's
-    subtopologies; a task is a subtopology and a partition.
+    Fields that have not changed since the last heartbeat can be null or -1. `member_epoch` is 0 to join, -1 to leave,
+    and -2 to leave temporarily as a static member. `topology` describes the application's subtopologies. A task is
+    identified by a subtopology and a partition.
     """
 
     group_id: string
@@ -88,11 +89,19 @@ class TopicPartition(Struct):
 
 
 class StreamsGroupHeartbeatResponse(Message, key=88, versions="0-1", flexible="0+"):
-    """The member's epoch and, if they changed, its active, standby and warm-up tasks.
+    """The member's epoch, and its active, standby and warm-up tasks if they have changed.
 
-    `status`: problems of the group: 0 stale topology, 1 source topics missing, 2 wrong number of partitions, 3 internal
-    topics missing, 4 the application must shut down, 5 the assignment is delayed, 6 client tags missing. v1 can
-    request a description of the topology (KIP-1331).
+    `status` lists the group's problems, with these codes:
+
+    - 0: the member's topology is stale.
+    - 1: source topics are missing.
+    - 2: topics have the wrong number of partitions.
+    - 3: internal topics are missing.
+    - 4: the application must shut down.
+    - 5: the assignment is delayed.
+    - 6: client tags are missing.
+
+    From v1, the broker can ask the member for a description of the topology (KIP-1331).
     """
 
     throttle_time_ms: int32 = 0

@@ -32,7 +32,7 @@ class TopologyDescription(Struct):
 
 
 class StreamsGroupTopologyDescriptionUpdateRequest(Message, key=93, versions="0", flexible="0+"):
-    """Sent by a member whose heartbeat response requests it."""
+    """The description of an application's topology. A member sends it when a heartbeat response asks for it."""
 
     group_id: string
     member_id: string

@@ -8,8 +8,9 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 class TxnOffsetCommitRequest(Message, key=28, versions="0-6", flexible="3+"):
     """Offsets that take effect when the transaction commits. The request goes to the group's coordinator.
 
-    v3 adds the member and its generation to fence zombies; -1, "" and null disable that check (KIP-447). v5 adds the
-    group to the transaction implicitly (KIP-890). v6 identifies topics by id.
+    v3 adds the generation, member id and instance id, to fence zombie members (KIP-447). A generation of -1, an empty
+    member id and a null instance id disable that check. v5 adds the group to the transaction implicitly (KIP-890). v6
+    identifies topics by id.
     """
 
     transactional_id: string

@@ -6,10 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class UpdateFeaturesRequest(Message, key=57, versions="0-2", flexible="0+"):
-    """New levels; 0 removes a feature.
+    """The new feature levels. Level 0 removes a feature. If `validate_only` is true, the updates are only checked.
 
-    `upgrade_type` (v1, KIP-778): 1 only upgrades, 2 downgrades without loss of metadata, 3 any downgrade.
-    `validate_only` changes nothing.
+    v1 adds `upgrade_type` (KIP-778). Type 1 allows only upgrades, type 2 allows downgrades that lose no metadata, and
+    type 3 allows any downgrade.
     """
 
     timeout_ms: int32 = 60000
@@ -24,7 +24,7 @@ class UpdateFeaturesRequest(Message, key=57, versions="0-2", flexible="0+"):
 
 
 class UpdateFeaturesResponse(Message, key=57, versions="0-2", flexible="0+"):
-    """One error for all updates; up to v1 also one for each feature."""
+    """One error code for the whole request. Up to v1, the response also has an error code for each feature."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -6,8 +6,8 @@ from klamm.kproto.schema import Message
 
 
 class UpdateMetadataRequest(Message, key=6, versions="none"):
-    """No versions remain: controllers sent it to brokers before KRaft."""
+    """An obsolete request without supported versions. Before KRaft, the controller sent it to brokers."""
 
 
 class UpdateMetadataResponse(Message, key=6, versions="none"):
-    """No versions remain."""
+    """An obsolete response without supported versions."""

@@ -6,10 +6,12 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64,
 
 
 class VoteRequest(Message, key=52, versions="0-2", flexible="0+"):
-    """A candidate requests a vote, or with `pre_vote` whether it would get it (v2, KIP-996).
+    """A candidate's request for a vote.
 
-    `last_offset_epoch` and `last_offset` are the end of the candidate's log. v1 has directory ids, so that a voter with
-    a new disk is a different voter (KIP-853).
+    `last_offset_epoch` and `last_offset` are the end of the candidate's log.
+
+    v1 adds directory ids, so that a voter with a new disk counts as a different voter (KIP-853). v2 adds `pre_vote`. If
+    it is true, the candidate only asks whether it would get the vote (KIP-996).
     """
 
     cluster_id: string | None = None

@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class WriteShareGroupStateRequest(Message, key=85, versions="0-1", flexible="0+"):
-    """Changes since the last write. `start_offset` is -1 if it has not changed. States as in ReadShareGroupState."""
+    """The changes to each share partition's state since the last write.
+
+    `start_offset` is -1 if it has not changed. The delivery states are the same as in ReadShareGroupState.
+    """
 
     group_id: string
     topics: list[WriteStateData]

@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, int64, stri
 
 
 class WriteTxnMarkersRequest(Message, key=27, versions="1-2", flexible="1+"):
-    """Markers to write. `transaction_result` true commits. v2 selects the rules for checking epochs (KIP-1228)."""
+    """The transaction markers to write. `transaction_result` is true for a commit and false for an abort.
+
+    v2 adds the transaction version, which determines how the broker checks the producer epoch (KIP-1228).
+    """
 
     markers: list[WritableTxnMarker]
 

@@ -20,12 +20,12 @@ ACL_AUTHORIZERS: Final = (
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 )
-"""The accepted authorizer classes. The two ZooKeeper-era ones have the same settings and rules as the standard one."""
+"""The accepted authorizer classes. The two ZooKeeper-era classes behave exactly like StandardAuthorizer."""
 
 
 class AuthorizerSettings(NamedTuple):
     super_users: frozenset[str]
-    """Principals such as `User:admin`."""
+    """The principals that bypass all ACLs, such as `User:admin`."""
     allows_without_rules: bool
 
 

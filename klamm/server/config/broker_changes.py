@@ -68,7 +68,10 @@ def _check_form(changes: Sequence[Alteration]) -> None:
 
 
 def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: Mapping[str, str | None]) -> None:
-    """Validate a change. `after` has all settings of the resource after it, and `named` only those in the request."""
+    """Validate a change of broker settings.
+
+    `after` holds all of the resource's settings after the change. `named` holds only the settings in the request.
+    """
     check_dynamic_broker_settings(after, per_broker=bool(name))
     refuse_protection(broker.config.static, named)
     cluster_defaults, own = (broker.metadata.image.config(BROKER_RESOURCE, one) for one in ("", str(broker.node_id)))
@@ -95,7 +98,10 @@ _THREADS: Final = (
     "num.recovery.threads.per.data.dir", "remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size",
     "remote.log.manager.expiration.thread.pool.size", "remote.log.manager.follower.thread.pool.size",
 )  # fmt: skip
-"""Thread counts that one change can at most halve or double. The rule applies even to those that klamm ignores."""
+"""The thread count settings. A single change can at most halve or double a count.
+
+As in Kafka, this rule is enforced for all of these settings, even those that have no effect in klamm.
+"""
 
 
 def _refused_change(before: Layers, after: Layers) -> str:

@@ -46,9 +46,10 @@ _DIRECTORY_LISTS: Final = frozenset({"log.dirs", "log.dir", "cordoned.log.dirs"}
 
 
 class BrokerConfig:
-    """A node's static configuration, which is immutable. The getters take Kafka's names and raise KeyError for others.
+    """A node's static configuration, which is immutable.
 
-    Dynamic changes are stored in the metadata. `layers()` combines them with the static settings.
+    The getters take Kafka's setting names, and raise KeyError for an unknown name. Dynamic changes are stored in the
+    metadata, and `layers()` combines them with the static settings.
     """
 
     def __init__(
@@ -58,9 +59,9 @@ class BrokerConfig:
         cluster_id: str | None = None,
         java_properties: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
-        """Validate merged settings.
+        """Validate the already merged `settings`. Callers should use `load` instead.
 
-        Raises ConfigError if any are missing or contradictory. Callers should use `load`.
+        Raises ConfigError if settings are missing or contradict each other.
         """
         self._settings = _with_synonyms(settings)
         self._keys = definitions(BROKER)
@@ -77,8 +78,9 @@ class BrokerConfig:
                 raise ConfigError(key.name, None, "a value, as there is no default")
         check_listeners(self.listeners, self.roles)
         self.version_limits: Mapping[Integer, Integer] | None = None
-        """The highest version that clients may use by API key (-1 disables the API), or None without
-        `klamm.api.versions`.
+        """The highest version that clients may use, by API key. A version of -1 disables the API.
+
+        This is None if `klamm.api.versions` is not set.
         """
         if entries := self.strings("klamm.api.versions"):
             from klamm.server.config.version_limits import version_limits
@@ -102,9 +104,11 @@ class BrokerConfig:
     ) -> BrokerConfig:
         """Merge all layers of a node's configuration.
 
-        `properties_name` is the name of the file in error messages. `host` and `port` replace those of the first
-        listener for clients. `exists` checks a path on the node's disk. Raises ConfigError for invalid values, unknown
-        names and contradictions.
+        - `properties_name` is the name of the properties file in error messages.
+        - `host` and `port` replace the host and port of the first client listener.
+        - `exists` returns whether a path exists on the node's disk.
+
+        Raises ConfigError for invalid values, unknown names and contradictions.
         """
         if profile not in profiles.PROFILES:
             raise ConfigError("profile", profile, f"one of {', '.join(profiles.PROFILES)}")
@@ -133,8 +137,9 @@ class BrokerConfig:
         return ListenerSettings(self.static, name, self.listeners.security_protocols.get(name.upper(), name.upper()))
 
     def get(self, name: str, listener: str = "") -> Value | None:
-        """Return a setting's value, or None if it is unset and has no default. `listener` selects that listener's
-        value.
+        """Return a setting's value, or None if it is unset and has no default.
+
+        If `listener` is given, return the value that applies to that listener.
         """
         if listener:
             return cast("Value | None", self.of_listener(listener).get(name))
@@ -316,7 +321,10 @@ class _ConfigLoader:
             self.settings[name] = Setting(name, text, _parse(key, name, text, origin), origin)
 
     def add_image_variables(self, environ: Mapping[str, str]) -> Mapping[tuple[str, str], str]:
-        """Add the key stores and login modules that container image variables describe. Return their SCRAM users."""
+        """Add the key stores and login modules that the variables of Kafka's container images describe.
+
+        Return the SCRAM passwords that the variables define, by (mechanism, user).
+        """
         if not environment.has_image_variables(environ):
             return {}
         from klamm.server.config.sources.bitnami import image_settings
@@ -361,8 +369,10 @@ class _ConfigLoader:
                 self.add(name, text, Origin(OVERRIDE, "--host and --port"))
 
     def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
-        """Keep using the directories into which earlier klamm versions split a path with a comma, if they hold the
-        data.
+        """Keep using the log directories that an earlier klamm version created by splitting a path.
+
+        Earlier versions treated a comma in a path as a list separator. If all parts of the split path are formatted
+        directories and the intended path is not, the parts replace the setting and a warning is added.
         """
         name = "log.dirs" if "log.dirs" in self.settings else "log.dir"
         if name not in self._given_paths:

@@ -44,10 +44,11 @@ def complete(broker: Broker, context: RequestContext, request: Any, results: Map
 
 
 def _send(broker: Broker, context: RequestContext, request: Any) -> Work[Any]:
-    """Send a request to the controller, in an Envelope where that makes a difference to the response.
+    """Send a request to the controller, wrapping it in an Envelope only if that affects the response.
 
-    Controllers accept some broker settings only in an Envelope, which shows that a broker has validated them. Their
-    error message for an unknown resource type also differs without one.
+    That is the case for broker settings, some of which controllers accept only in an Envelope, as proof that a broker
+    has validated them. It is also the case for an unknown resource type, whose error message differs without an
+    Envelope.
     """
     if any(each.resource_type == BROKER_RESOURCE or each.resource_type not in KINDS for each in request.resources):
         return (yield from forward(broker, context, request))

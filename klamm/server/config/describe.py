@@ -199,9 +199,9 @@ def _broker_chain(name: str, layers: Layers) -> tuple[Synonym, ...]:
 def _chain(name: str, layers: Layers, hidden: bool) -> tuple[Synonym, ...]:
     """Return all values of a broker key and its synonyms, in order of precedence.
 
-    Entries before the first one with the key's own name are dropped. Kafka does this to keep a listener's value out of
-    the general key's synonyms. As a side effect, a topic's retention.ms has no synonyms if it comes from
-    log.retention.hours.
+    The list starts at the first entry that has the key's own name, and earlier entries are dropped. Kafka does this to
+    keep a listener's value out of the general key's synonyms. As a side effect, a topic's retention.ms has no synonyms
+    if it comes from log.retention.hours.
     """
     names = broker_synonyms(name)
     chain = [

@@ -69,7 +69,10 @@ class Range(NamedTuple):
 
 
 class OneOf(NamedTuple):
-    """Accepts one of `options`, or any of them in a list. `ignore_case` is Kafka's CaseInsensitiveValidString."""
+    """Accepts one of `options`, or for a list setting any number of them.
+
+    `ignore_case` corresponds to Kafka's CaseInsensitiveValidString.
+    """
 
     options: tuple[str, ...]
     ignore_case: bool = False

@@ -31,7 +31,10 @@ _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class Layers(NamedTuple):
-    """The layers of unparsed settings. `resource` holds those of one topic, group or client metrics subscription."""
+    """The layers of unparsed settings.
+
+    `resource` holds the overrides of one topic, group or client metrics subscription.
+    """
 
     static: Mapping[str, str] = _NOTHING
     dynamic_default: Mapping[str, str] = _NOTHING
@@ -63,7 +66,7 @@ class Layers(NamedTuple):
 
 
 def first_with_unit(names: Iterable[str], get: Callable[[str], Value | None]) -> Value | None:
-    """Return the value of the first of `names` that has one, converting minutes and hours to milliseconds."""
+    """Return the value of the first setting in `names` that has a value, with minutes and hours converted to ms."""
     for name in names:
         value = get(name)
         if value is not None:
@@ -77,7 +80,10 @@ def unit_ms(name: str) -> int:
 
 
 def inherited_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
-    """Return the values that a topic or group has without overrides: those of its broker synonyms, or the defaults."""
+    """Return the values that a topic or group would have without overrides.
+
+    Each value comes from the key's broker synonyms if it has any, and otherwise from the key's default.
+    """
     values: dict[str, Value | None] = {}
     for key in definitions(kind).values():
         value = first_with_unit(key.synonyms, layers.broker_value) if key.synonyms else key.default

@@ -42,8 +42,9 @@ _OF_TOKENS: Final = ("sasl.oauthbearer.", "sasl.login.connect.", "sasl.login.rea
 
 
 class ListenerSettings(NamedTuple):
-    """The settings of one listener, or of one of its SASL mechanisms. `texts` holds all of the node's unparsed
-    settings.
+    """The settings of one listener, or of one of its SASL mechanisms.
+
+    `texts` holds all of the node's unparsed settings.
     """
 
     texts: Mapping[str, str]

@@ -32,7 +32,10 @@ PROTECTED: Final = SECURITY_PROTOCOLS.keys() - {PLAINTEXT}
 
 
 class Endpoint(NamedTuple):
-    """A listener's address. An empty `host` means all interfaces if bound, and this machine's name if advertised."""
+    """A listener's address.
+
+    An empty `host` means all interfaces in a bound address, and this machine's name in an advertised address.
+    """
 
     name: str
     host: str

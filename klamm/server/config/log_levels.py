@@ -36,6 +36,6 @@ def _level(logger: logging.Logger) -> str:
 
 
 def set_level(name: str, level: str | None) -> None:
-    """Set the level of a logger. With None, it inherits its parent's level."""
+    """Set the level of a logger. If `level` is None, the logger inherits its parent's level."""
     logger = logging.getLogger(_PACKAGE if name == ROOT else name)
     logger.setLevel(logging.NOTSET if level is None else LEVELS[level])

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def is_standalone(config: BrokerConfig) -> bool:
     """Return whether this node forms a single-voter quorum when its directories are not formatted yet.
 
-    It does not if the configuration lists voters, or other nodes as bootstrap servers.
+    The result is false if the configuration lists voters, or lists other nodes as bootstrap servers.
     """
     if not config.is_controller or config.quorum_voters:
         return False
@@ -54,7 +54,7 @@ def names_a_machine(config: BrokerConfig) -> bool:
 
 
 def needs_machine_name(config: BrokerConfig) -> bool:
-    """Return whether a controller listener is on all interfaces, and no setting has a host to advertise for it."""
+    """Return whether a controller listener binds all interfaces and no setting gives a host to advertise for it."""
     on_all = {endpoint.name for endpoint in config.listeners.controller if endpoint.host in ANY_HOST}
     return any(e.name in on_all and e.host in ANY_HOST for e in config.listeners.advertised_controller)
 
@@ -64,8 +64,8 @@ def controller_endpoints(
 ) -> tuple[Endpoint, ...]:
     """Return the controller listeners to register, except those that have no port yet.
 
-    `ports` has the ports that the system has chosen for port 0, by listener name. `machine` is the host of listeners on
-    all interfaces; the default is localhost.
+    `ports` holds the ports that the system has chosen for port 0, by listener name. `machine` is the host to register
+    for listeners that bind all interfaces, and defaults to localhost.
     """
     bound = {e.name: machine if e.host in ANY_HOST else e.host for e in config.listeners.controller}
     return tuple(

@@ -48,7 +48,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "Share groups": "share.",
     "Tiered storage": "remote.",
 }
-"""Headings, and the prefixes of their settings. The first match applies."""
+"""Maps each heading of the page to the name prefixes of its settings. A setting goes under the first match."""
 _OTHERS: Final = "Other broker settings"
 
 _UNLIMITED: Final = (INT_MAX, LONG_MAX, float(INT_MAX), sys.float_info.max)
@@ -63,7 +63,7 @@ _RESOURCES: Final[tuple[tuple[str, str, tuple[Kind, ...]], ...]] = (
 
 
 def page() -> str:
-    """The text of the page."""
+    """Return the Markdown text of the settings page."""
     return "".join((_INTRODUCTION, *_nodes(), *_resources()))
 
 
@@ -88,7 +88,7 @@ def _resources() -> Iterator[str]:
 
 
 def _tables(names: list[str], keys: Mapping[str, ConfigKey], table: Mapping[str, Row]) -> Iterator[str]:
-    """A table of effective settings, then lists of the others by reason."""
+    """Yield a Markdown table of the effective settings, then lists of the other settings, grouped by reason."""
     working = [name for name in names if table[name].state == EFFECTIVE]
     if working:
         yield "\n| Setting | Default | Description | Dynamic |\n| --- | --- | --- | --- |\n"

@@ -21,11 +21,13 @@ class Settings:
         self._config = config
         self._node = str(node_id)
         self._last_topic: tuple[Layers, dict[str, Value | None]] | None = None
-        """The cached last result of `topic`. A topic's partitions are looked up in a row, and most topics have equal
+        """The last result of `topic`, cached with the layers that it was computed from.
+
+        One entry is enough, because a topic's partitions are looked up consecutively and most topics have equal
         settings.
         """
         self.always_compacted: set[str] = set()
-        """Topics that hold the state of a service of this node: retention must not delete their records."""
+        """The topics that are always compacted, because they hold a service's state that retention must not delete."""
 
     def layers(self, image: MetadataImage, resource_type: int, name: str, broker: str | None = None) -> Layers:
         """Return the layers of settings for one resource. Pass `broker` to use another broker's dynamic settings."""

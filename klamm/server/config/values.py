@@ -55,8 +55,8 @@ _DURATION: Final = (
 class ConfigError(ValueError):
     """Raised for an invalid setting.
 
-    `value` is None if it is missing or secret. `origin` says where it was set, if known. `sent` is Kafka's message for
-    the same error, if there is one.
+    `value` is None if the value is missing or secret. `origin` says where the setting was set, if known. `sent` is
+    Kafka's message for the same error, if Kafka has one.
     """
 
     def __init__(self, name: str, value: object, expected: str, origin: str = "", *, sent: str = "") -> None:

@@ -1,4 +1,7 @@
-"""Parses `klamm.api.versions`, which limits clients to the API versions of an older Kafka release or to given ones."""
+"""Parses `klamm.api.versions`, which limits the API versions that clients may use.
+
+The setting can name an older Kafka release, or give the highest versions of individual APIs.
+"""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ _WRONG_BROKER: Final = frozenset({errors.NOT_LEADER_OR_FOLLOWER, errors.FENCED_L
 
 
 def missing(index: int, code: int) -> Data:
-    """Return the entry for a partition that does not exist. Its aborted transactions are empty, not null."""
+    """Return the response entry for a partition that does not exist. `aborted_transactions` is empty, not null."""
     return Data(partition_index=index, error_code=code, high_watermark=-1, aborted_transactions=[], records=b"")
 
 
@@ -59,8 +59,8 @@ def fetch_response(
 ) -> FetchResponse:
     """Build a Fetch response, and record the offsets that it reports in each `CachedPartition`.
 
-    For partitions that this broker does not lead, the response names the current leader. It includes the leaders'
-    addresses if `client` is given, which it is not for followers.
+    For partitions that this broker does not lead, the response names the current leader. If `client` is given, the
+    response also includes the leaders' addresses. `client` is None for followers.
     """
     topics: list[Topic] = []
     name: str | bytes | None = None

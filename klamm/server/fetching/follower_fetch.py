@@ -172,8 +172,8 @@ class _FollowerFetch:
     def _is_settled(self, cached: FollowerPartition, data: Data) -> bool:
         """Return whether the partition can be skipped until it calls `on_change`, because `data` is up to date.
 
-        It cannot be skipped for an out-of-sync follower, which may join the ISR as soon as the metadata allows it. The
-        partition does not call `on_change` for that.
+        A partition is never skipped for an out-of-sync follower. That follower may join the ISR as soon as the metadata
+        allows it, and the partition does not call `on_change` when that happens.
         """
         partition = cached.partition
         return (

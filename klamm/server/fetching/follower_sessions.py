@@ -51,7 +51,7 @@ class FollowerPartition(CachedPartition):
         """Subscribe to the changes of `partition`, displacing any other session of the same follower.
 
         Arrival order does not tell which of two sessions is current, because a request from a lost connection may
-        arrive late. So the displaced session rereads the partition on its next fetch, if there is one, and takes it
+        arrive late. So if the displaced session ever fetches again, it rereads the partition and takes the subscription
         back.
         """
         if self.partition is not partition:

@@ -18,7 +18,7 @@ LARGE: Final = 500
 """The maximum number of partitions that are read without yielding to the event loop."""
 _PART: Final = 50
 _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
-"""Partitions with these errors come last in a response, in this order."""
+"""The errors for missing topics or partitions. Partitions with these errors come last in a response, in this order."""
 
 
 class ConsumerFetch(Protocol):
@@ -50,7 +50,7 @@ def serve(
 
 
 def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
-    """Read, wait if that is not enough, and read again."""
+    """Read the partitions and return the response. If there is too little data, wait and read again first."""
     is_enough, wants, marks = yield from _read(reading)
     if not is_enough:
         waited: Reply[None] = Reply()
@@ -74,7 +74,10 @@ def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
 
 
 def _read(reading: ConsumerFetch) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
-    """Read all partitions. Return whether there is enough data, the partitions, and their `_marks` when read."""
+    """Read all partitions.
+
+    Return whether there is enough data, the list of partitions, and the `_marks` value that each had when it was read.
+    """
     is_enough = False
     wants = list(reading.fetch.wants.values())
     marks: list[int] = []

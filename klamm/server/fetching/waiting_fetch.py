@@ -108,7 +108,7 @@ class WaitingFetch:
         return self._total >= self._min_bytes
 
     def _resize(self, watch: _Watch, *, is_rough: bool) -> None:
-        """Update a partition's byte count. With `is_rough`, count up to the log's end, which needs no index lookup."""
+        """Update a partition's byte count. If `is_rough` is true, count up to the log end to avoid an index lookup."""
         log, cached = watch.replica.log, watch.cached
         if watch.start is None:
             watch.start = log.reader.position_of(cached.fetch_offset)

@@ -1,8 +1,8 @@
 """AddPartitionsToTxn v0-5 (KIP-98): add partitions to a transaction.
 
-v2 adds PRODUCER_FENCED (KIP-588). v4 and later are sent by brokers (KIP-890) and can cover several transactions. They
-either add the partitions being written to, or only verify that the transaction has them. v5 can return
-TRANSACTION_ABORTABLE.
+v2 can return PRODUCER_FENCED (KIP-588). v4 and later are sent by brokers and can cover several transactions (KIP-890).
+Such a request either adds the partitions that are being written to, or only verifies that they are in the transaction.
+v5 can return TRANSACTION_ABORTABLE.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""AlterShareGroupOffsets v0 (KIP-932)."""
+"""AlterShareGroupOffsets v0 (KIP-932): change the start offsets of an empty share group."""
 
 from __future__ import annotations
 

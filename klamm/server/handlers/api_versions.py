@@ -1,14 +1,16 @@
 """ApiVersions v0-5: report the API versions that this listener serves, and the cluster's features.
 
-For forwarded APIs, only versions that the active controller also supports are advertised. v3 adds features and the
-client's software name, which is validated as in Kafka (KIP-511, KIP-584). v4 also reports features whose minimum level
-is 0. v5 carries the cluster and node that the client expects, and a mismatch makes it bootstrap again (KIP-1242).
-`dispatch.py` responds to unknown versions.
+For forwarded APIs, only versions that the active controller also supports are advertised. `dispatch.py` responds to
+requests with an unknown version.
 
-`klamm.api.versions` lowers the versions for clients. If it hides the versions for KIP-890 transactions, the
-`transaction.version` feature is hidden too, because the Java client goes by the feature alone.
+- v3 adds features, and the client's software name, which is validated as in Kafka (KIP-511, KIP-584).
+- v4 also reports features whose minimum level is 0.
+- v5 names the cluster and node that the client expects. On a mismatch, the client must bootstrap again (KIP-1242).
 
-Every connection begins with this request and the response seldom changes, so it is cached in encoded form.
+`klamm.api.versions` lowers the versions that are advertised to clients. If it hides the versions for KIP-890
+transactions, the `transaction.version` feature is hidden too, because the Java client checks only the feature.
+
+Every connection begins with this request and the response seldom changes, so the response is cached in encoded form.
 """
 
 from __future__ import annotations

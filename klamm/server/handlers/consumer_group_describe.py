@@ -1,4 +1,7 @@
-"""ConsumerGroupDescribe v0-1 (KIP-848). v1 reports which group protocol each member uses (KIP-1099)."""
+"""ConsumerGroupDescribe v0-1 (KIP-848): return the state and members of consumer groups.
+
+v1 reports which group protocol each member uses (KIP-1099).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""ConsumerGroupHeartbeat v0-1 (KIP-848): v1 subscriptions by pattern, and members choose their ids (KIP-1082)."""
+"""ConsumerGroupHeartbeat v0-1 (KIP-848): join, stay in or leave a consumer group.
+
+From v1, members can subscribe by regular expression, and generate their own member ids (KIP-1082).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""CreateDelegationToken v1-3. v2 is flexible, and v3 can create tokens for other users (KIP-373)."""
+"""CreateDelegationToken v1-3: create a delegation token.
+
+v2 is the first flexible version. v3 can create tokens for other users (KIP-373).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""CreateTopics v2-7. v4 accepts -1 for default counts (KIP-464), v5 returns configs (KIP-525), v7 ids (KIP-516)."""
+"""CreateTopics v2-7: create topics.
+
+v4 accepts -1 for the default partition count and replication factor (KIP-464). v5 returns the new topics' configs
+(KIP-525), and v7 returns their topic ids (KIP-516).
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""DeleteAcls v1-3. v2 is flexible, and v3 adds the User resource type (KIP-373).
+"""DeleteAcls v1-3: delete the ACLs that match filters. Brokers forward the request to the controller.
 
-Brokers forward it to the controller.
+v2 is the first flexible version. v3 adds the User resource type (KIP-373).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DeleteGroups v0-2 (KIP-229): delete empty groups and their offsets."""
+"""DeleteGroups v0-3 (KIP-229): delete empty groups and their offsets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets v0 (KIP-932)."""
+"""DeleteShareGroupOffsets v0 (KIP-932): delete an empty share group's offsets for the given topics."""
 
 from __future__ import annotations
 

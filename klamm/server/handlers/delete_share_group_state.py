@@ -1,4 +1,4 @@
-"""DeleteShareGroupState v0 (KIP-932)."""
+"""DeleteShareGroupState v0 (KIP-932): delete the state of share partitions from the share coordinator."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""DeleteTopics v1-6. v3 adds TOPIC_DELETION_DISABLED, v5 error messages, and v6 deletion by topic id (KIP-516).
+"""DeleteTopics v1-6: delete topics.
 
-The active controller handles the request, and rejects it if its `delete.topic.enable` is false.
+The active controller handles the request, and rejects it if its `delete.topic.enable` is false. From v3, the error for
+that is TOPIC_DELETION_DISABLED. v5 adds error messages, and v6 can delete topics by id (KIP-516).
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""DescribeAcls v1-3, answered from this broker's metadata. v2 is flexible; v3 adds the User resource type (KIP-373)."""
+"""DescribeAcls v1-3: return the ACLs that match a filter, from this broker's metadata image.
+
+v2 is the first flexible version. v3 adds the User resource type (KIP-373).
+"""
 
 from __future__ import annotations
 

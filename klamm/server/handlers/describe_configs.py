@@ -1,7 +1,7 @@
 """DescribeConfigs v1-4: return the settings of topics, brokers, groups and client metrics subscriptions.
 
-v1 adds synonyms and sources (KIP-226), and v3 types and documentation (KIP-569). A request without keys gets all
-settings.
+A request that names no keys gets all settings. v1 adds each setting's synonyms and source (KIP-226). v3 adds its type
+and documentation (KIP-569).
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _NO_TYPE = 0
 
 _RESOURCES_PER_STEP: Final = 64
 _KEYS_MAX: Final = 1024
-"""Results are not cached for a resource that asks for more keys than this."""
+"""The maximum number of keys that a resource can request and still have its encoded result cached."""
 _DESCRIBED = frozenset((*KINDS, BROKER_LOGGER_RESOURCE))
 
 

@@ -1,4 +1,7 @@
-"""DescribeDelegationToken v1-3. v2 is flexible, and v3 reports who requested each token (KIP-373)."""
+"""DescribeDelegationToken v1-3: list the delegation tokens that the client is authorized to see.
+
+v2 is the first flexible version. v3 reports who requested each token (KIP-373).
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""DescribeGroups v0-6. v3 adds authorized operations (KIP-430), and v4 instance ids (KIP-345).
+"""DescribeGroups v0-6: return the state and members of classic groups.
 
-A group that does not exist gets GROUP_ID_NOT_FOUND from v6 on (KIP-1043). Earlier versions report it as Dead.
+v3 adds authorized operations (KIP-430). v4 adds the instance ids of static members (KIP-345). From v6, a group that
+does not exist gets GROUP_ID_NOT_FOUND (KIP-1043). Earlier versions report it as Dead.
 """
 
 from __future__ import annotations

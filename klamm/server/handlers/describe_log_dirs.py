@@ -1,7 +1,7 @@
 """DescribeLogDirs v1-5: return the log directories, with their partitions and sizes.
 
-v3 adds a top-level error, v4 the volume's total and free space (KIP-827), and v5 cordoned directories (KIP-1066). A
-null topic list means all topics.
+A null topic list means all topics. v3 adds a top-level error. v4 adds the volume's total and free space (KIP-827). v5
+reports whether a directory is cordoned (KIP-1066).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""DescribeShareGroupOffsets v0-1 (KIP-932). v1 adds the lag (KIP-1226).
+"""DescribeShareGroupOffsets v0-1 (KIP-932): return the start offsets of share groups.
 
-The start offsets are read from the share coordinators. A partition without one is reported as -1.
+The start offsets are read from the share coordinators, and are -1 for partitions that have no start offset. v1 adds
+each partition's lag (KIP-1226).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DescribeTransactions v0 (KIP-664)."""
+"""DescribeTransactions v0 (KIP-664): return the state, producer and partitions of transactions."""
 
 from __future__ import annotations
 

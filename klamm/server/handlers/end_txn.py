@@ -1,4 +1,7 @@
-"""EndTxn v0-5 (KIP-98). v2 adds PRODUCER_FENCED (KIP-588), and v5 bumps the epoch after each transaction (KIP-890)."""
+"""EndTxn v0-5 (KIP-98): commit or abort a transaction.
+
+v2 can return PRODUCER_FENCED (KIP-588). v5 bumps the producer epoch after each transaction (KIP-890).
+"""
 
 from __future__ import annotations
 

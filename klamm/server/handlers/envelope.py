@@ -56,7 +56,10 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
 
 
 def _is_from_no_leader(response: object) -> bool:
-    """Return whether this is a DescribeQuorum response from a non-leader, which Kafka turns into NOT_CONTROLLER too."""
+    """Return whether this is a DescribeQuorum response from a node that is not the quorum leader.
+
+    Kafka reports such a response as NOT_CONTROLLER in the Envelope.
+    """
     return isinstance(response, DescribeQuorumResponse) and any(
         partition.error_code == errors.NOT_LEADER_OR_FOLLOWER
         for topic in response.topics

@@ -1,12 +1,16 @@
 """Fetch v4-18: read record batches from an offset, and wait if there are none.
 
-v7 adds fetch sessions (KIP-227), v9 leader epoch checks (KIP-320), v11 the rack id (KIP-392), v12 diverging epochs
-(KIP-595), v13 topic ids (KIP-516), v15 the replica state (KIP-903) and v16 leader endpoints (KIP-951). v17 and v18 only
-affect replicas.
+- v7 adds fetch sessions (KIP-227).
+- v9 adds a check of the leader epoch (KIP-320).
+- v11 adds the client's rack id, and lets consumers read from a follower replica (KIP-392).
+- v12 reports where the client's log diverges from the leader's (KIP-595).
+- v13 identifies topics by id (KIP-516).
+- v15 adds the follower's broker epoch (KIP-903).
+- v16 returns the addresses of new leaders (KIP-951).
+- v17 and v18 only affect replicas.
 
 Batches are sent as they are stored, so a fetch from the middle of a batch gets the whole batch. This module serves
-consumers, which from v11 on may also read from a follower replica. `server/fetching/follower_fetch.py` serves the
-fetches of followers.
+consumers, and `server/fetching/follower_fetch.py` serves followers.
 """
 
 from __future__ import annotations
@@ -114,11 +118,14 @@ class _ConsumerFetch:
         self._size, self._has_idle = 0, False
 
     def read(self, wants: Iterable[CachedPartition], may_wait: bool = False) -> bool:
-        """Read `wants` into `results`. Return True to respond now, because there are enough bytes or an error.
+        """Read the partitions in `wants` into `results`.
 
-        Bytes add up over calls until `begin` is called. The loop is optimized for unchanged partitions, of which there
-        can be thousands. With `may_wait`, those get the `_IDLE` placeholder, which `response` fills in. In that case
-        `response` must be called before yielding to the event loop, or not at all.
+        Return True if the response should be sent now, because there are enough bytes or an error. The byte count
+        accumulates over calls until `begin` resets it.
+
+        The loop is optimized for unchanged partitions, of which there can be thousands. If `may_wait` is true, these
+        partitions get the `_IDLE` placeholder, which `response` fills in. `response` must then be called before
+        yielding to the event loop, or not at all.
         """
         replicas, is_committed, incremental = (
             self._broker.replicas,
@@ -199,9 +206,9 @@ class _ConsumerFetch:
         return (missing if code in _NOT_THERE else unreadable)(cached.index, code)
 
     def _code(self, cached: CachedPartition, code: int) -> int:
-        """Return the error code for a partition.
+        """Return the error code for a partition, refining UNKNOWN_TOPIC_ID if the session knew the topic id.
 
-        A topic id that the session knew means a deleted or recreated topic.
+        Such a topic was either recreated (INCONSISTENT_TOPIC_ID) or deleted (UNKNOWN_TOPIC_OR_PARTITION).
         """
         if code != errors.UNKNOWN_TOPIC_ID or cached.name is None:
             return code
@@ -210,7 +217,9 @@ class _ConsumerFetch:
         return errors.INCONSISTENT_TOPIC_ID if is_replaced else errors.UNKNOWN_TOPIC_OR_PARTITION
 
     def _redirect(self, replica: Replica, cached: CachedPartition) -> Data | None:
-        """Return an entry that redirects the client to another replica or an earlier offset, or None. Raises
+        """Return a response entry that redirects the client, or None if the client can read here.
+
+        The entry names either a preferred read replica or the offset at which the client's log diverges. Raises
         KafkaError.
         """
         if code := replica.check_epoch(max(cached.leader_epoch, -1)):

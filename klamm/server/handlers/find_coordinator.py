@@ -1,4 +1,7 @@
-"""FindCoordinator v0-6. v1 adds transactions (KIP-98), v4 batched keys (KIP-699), and v6 share groups (KIP-932).
+"""FindCoordinator v0-6: return the coordinator of a group, a transactional id or a share partition.
+
+v1 adds transaction coordinators (KIP-98). v4 can look up several keys at once (KIP-699). v6 adds share coordinators
+(KIP-932).
 
 The first lookup of each key type creates its internal topic. Kafka responds with COORDINATOR_NOT_AVAILABLE and lets the
 client retry. With `klamm.lenient`, klamm briefly waits for the topic, so that the first response names the coordinator.

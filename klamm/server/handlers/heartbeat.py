@@ -1,4 +1,4 @@
-"""Heartbeat v0-4: v3 static members (KIP-345)."""
+"""Heartbeat v0-4: keep the session of a classic group's member alive. v3 adds static members (KIP-345)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """InitProducerId v0-5: assign a producer id to an idempotent or transactional producer.
 
-v3 lets a producer send its current id and epoch (KIP-360). v4 adds PRODUCER_FENCED (KIP-588). v5 goes with
-transaction.version 2 (KIP-890). The unstable v6 adds two-phase commit (KIP-939).
+v3 lets a producer send its current id and epoch (KIP-360). v4 can return PRODUCER_FENCED (KIP-588). v5 is the version
+for transaction.version 2 (KIP-890). The unstable v6 adds two-phase commit (KIP-939).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""InitializeShareGroupState v0 (KIP-932)."""
+"""InitializeShareGroupState v0 (KIP-932): initialize the state of share partitions in the share coordinator."""
 
 from __future__ import annotations
 

@@ -1,8 +1,11 @@
 """JoinGroup v0-9: join a classic group.
 
-v1 adds the rebalance timeout. From v4, a first join gets MEMBER_ID_REQUIRED (KIP-394). v5 adds static members
-(KIP-345), v7 the protocol type and a nullable protocol name (KIP-559), v8 the client's reason (KIP-800), and v9
-skip_assignment (KIP-814).
+- v1 adds the rebalance timeout.
+- From v4, a first join gets MEMBER_ID_REQUIRED (KIP-394).
+- v5 adds static members (KIP-345).
+- v7 returns the protocol type, and allows a null protocol name (KIP-559).
+- v8 adds the client's reason for joining (KIP-800).
+- v9 can tell the leader to skip the assignment (KIP-814).
 """
 
 from __future__ import annotations

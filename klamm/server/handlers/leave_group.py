@@ -1,4 +1,8 @@
-"""LeaveGroup v0-5. v3 removes several members, static ones by instance id (KIP-345). v5 adds reasons (KIP-800)."""
+"""LeaveGroup v0-5: remove members from a classic group.
+
+v3 can remove several members at once, and identifies static members by instance id (KIP-345). v5 adds each member's
+reason for leaving (KIP-800).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""ListGroups v0-5: v4 filter by state (KIP-518); v5 group types and a filter by them (KIP-848)."""
+"""ListGroups v0-5: list the groups that this broker coordinates.
+
+v4 can filter by group state (KIP-518). v5 reports each group's type, and can filter by type (KIP-848).
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,12 @@
 """ListOffsets v1-11: look up offsets by timestamp, or special offsets such as earliest and latest.
 
-v2 adds the isolation level (KIP-98), v4 leader epochs (KIP-320), v7 the max timestamp (KIP-734), v8 the local log start
-offset (KIP-405), v9 the last tiered offset (KIP-1005), v10 a timeout for remote lookups (KIP-1075), and v11 the
-earliest pending upload (KIP-1023).
+- v2 adds the isolation level (KIP-98).
+- v4 adds leader epochs (KIP-320).
+- v7 can look up the record with the highest timestamp (KIP-734).
+- v8 can look up the local log start offset (KIP-405).
+- v9 can look up the last offset in remote storage (KIP-1005).
+- v10 adds a timeout for remote lookups (KIP-1075).
+- v11 can look up the earliest offset that has not been uploaded yet (KIP-1023).
 """
 
 from __future__ import annotations
@@ -85,9 +89,11 @@ def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
 def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_lenient: bool) -> tuple[int, int, int]:
     """Return (timestamp, offset, leader epoch) for a requested timestamp, or -1 for each if there is no match.
 
-    There is no tiered storage, so the local log start offset equals the log start offset, and no segment is ever
-    uploaded. Raises KafkaError while a new leader does not yet know which records of older epochs are committed,
-    because the offset could otherwise go backwards.
+    klamm has no tiered storage, so the local log start offset equals the log start offset, and no segment is ever
+    uploaded.
+
+    Raises KafkaError while a new leader does not yet know which records of older epochs are committed. Without that
+    error, the returned offset could go backwards.
     """
     log = partition.log
     is_behind = isinstance(partition, Partition) and partition.is_behind_its_epoch(end)

@@ -1,4 +1,4 @@
-"""ListPartitionReassignments v0: the current reassignments (KIP-455)."""
+"""ListPartitionReassignments v0 (KIP-455): list the reassignments that are in progress."""
 
 from __future__ import annotations
 

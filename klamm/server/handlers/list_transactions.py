@@ -1,4 +1,7 @@
-"""ListTransactions v0-2 (KIP-664): v1 a filter by duration (KIP-994); v2 a filter by transactional id (KIP-1152)."""
+"""ListTransactions v0-2 (KIP-664): list the transactions that this broker coordinates.
+
+v1 can filter by duration (KIP-994). v2 can filter by a transactional id pattern (KIP-1152).
+"""
 
 from __future__ import annotations
 

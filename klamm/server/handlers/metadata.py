@@ -1,8 +1,12 @@
 """Metadata v0-13: return brokers, topics and leaders, and auto-create requested topics if that is allowed.
 
-All topics are requested with an empty list in v0, and with null from v1. v4 can forbid auto-creation. v5 adds offline
-replicas, v7 leader epochs (KIP-320), v8 authorized operations (KIP-430), v10 topic ids, v12 lookup by id (KIP-516), and
-v13 REBOOTSTRAP_REQUIRED (KIP-1102).
+- v0 requests all topics with an empty list. Later versions use null for that.
+- v4 can forbid auto-creation.
+- v5 adds offline replicas.
+- v7 adds leader epochs (KIP-320).
+- v8 adds authorized operations (KIP-430).
+- v10 returns topic ids, and v12 can look up topics by id (KIP-516).
+- v13 can return REBOOTSTRAP_REQUIRED (KIP-1102).
 
 Topics are encoded once per version and listener, and cached until the topic or the brokers change.
 """
@@ -43,7 +47,10 @@ _CACHE_TOPICS_MAX = 20000
 TOPICS_PER_STEP = 64
 PARTITIONS_PER_STEP = 64
 _SHOWN = slice(PartitionRegistration._fields.index("partition_epoch"))
-"""The fields of a PartitionRegistration that Metadata responses depend on. The partition epoch and ELR come after."""
+"""The slice of a PartitionRegistration's fields that Metadata responses depend on.
+
+It excludes the partition epoch and the eligible leader replicas, which come later in the tuple.
+"""
 _INDEX = struct.Struct(">i").pack
 _INDEX_AT = 2  # after the error code, in every version
 

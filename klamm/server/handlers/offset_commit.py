@@ -1,7 +1,10 @@
 """OffsetCommit v2-10: commit a group's offsets.
 
-Versions up to 4 have a retention time (KIP-211). v6 adds the leader epoch (KIP-320), and v7 static members (KIP-345).
-v9 adds the consumer group protocol and GROUP_ID_NOT_FOUND, and v10 replaces topic names with ids (KIP-848).
+- Versions up to 4 have a retention time (KIP-211).
+- v6 adds the leader epoch (KIP-320).
+- v7 adds static members (KIP-345).
+- v9 supports the consumer group protocol, and can return GROUP_ID_NOT_FOUND (KIP-848).
+- v10 identifies topics by id instead of by name (KIP-848).
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ def commit_existing(
     by_id: bool,
     commit: Callable[[OffsetCommitRequest], Work[OffsetCommitResponse]],
 ) -> Work[OffsetCommitResponse]:
-    """Call `commit` with the partitions that exist, and add errors for the others to its response."""
+    """Call `commit` with the partitions that exist, and add an error to its response for each unknown partition."""
     topics = broker.metadata.image.topics
     refused: dict[tuple[str, bytes], ResponseTopic] = {}
     accepted: list[RequestedTopic] = []

@@ -37,7 +37,10 @@ def handle(
 
 
 def _merged(response: OffsetDeleteResponse, refused: list[ResponseTopic]) -> OffsetDeleteResponse:
-    """Merge the rejected partitions into the response, ahead of the others. A group-level error leaves them out."""
+    """Merge the rejected partitions into the response, ahead of the accepted partitions.
+
+    A response with a group-level error is returned unchanged.
+    """
     if response.error_code:
         return response
     by_name = {topic.name: topic for topic in refused}

@@ -1,8 +1,11 @@
 """OffsetFetch v1-10: return a group's committed offsets.
 
-v2 adds a top-level error, and null topics to mean all topics. v5 adds the leader epoch (KIP-320), v7 require_stable
-(KIP-447), and v8 several groups (KIP-709). v9 identifies the requesting member, and v10 replaces topic names with ids
-(KIP-848).
+- v2 adds a top-level error, and accepts a null topic list to mean all topics.
+- v5 adds the leader epoch (KIP-320).
+- v7 adds `require_stable` (KIP-447).
+- v8 can request several groups at once (KIP-709).
+- v9 identifies the requesting member (KIP-848).
+- v10 identifies topics by id instead of by name (KIP-848).
 """
 
 from __future__ import annotations

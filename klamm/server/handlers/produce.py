@@ -1,8 +1,13 @@
 """Produce v3-13: append record batches.
 
-v3 adds transactional ids (KIP-98), v7 zstd (KIP-110), and v8 record errors and messages (KIP-467). v9 is flexible. v10
-names the current leader (KIP-951). v11 can return TRANSACTION_ABORTABLE, and v12 adds partitions to the transaction
-(KIP-890). v13 identifies topics by id (KIP-516).
+- v3 adds transactional ids (KIP-98).
+- v7 allows zstd compression (KIP-110).
+- v8 reports errors for individual records, and error messages (KIP-467).
+- v9 is the first flexible version.
+- v10 names the current leader in the response (KIP-951).
+- v11 can return TRANSACTION_ABORTABLE (KIP-890).
+- v12 adds the partitions to the transaction implicitly (KIP-890).
+- v13 identifies topics by id (KIP-516).
 
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
@@ -143,10 +148,16 @@ _PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and the firs
 _OLD_PARTITION: Final = struct.Struct(">ii").unpack_from
 _RESULT: Final = struct.Struct(">i2xqqq6s").pack
 _RESULT_FORMS: Final = [(22, b"")] * 5 + [(30, b"")] * 3 + [(36, b"\0\0\0\0\xff\xff")] + [(33, b"\1")] * 5
-"""For each version, how many bytes of `_RESULT` it uses, and its encoding of "no record errors, no message"."""
+"""How a partition's result is encoded in each API version.
+
+Each entry has the number of bytes of `_RESULT` that the version uses, and the bytes that encode "no record errors, no
+message".
+"""
 
 Small = tuple[str | bytes, bytes, int, int, dict[int, memoryview]]
-"""A parsed small request: topic name or id, the first bytes of the response, acks, timeout, and batches by partition.
+"""A parsed small Produce request.
+
+Its items are the topic name or id, the first bytes of the response, acks, the timeout, and the batches by partition.
 """
 Outcome = Appended | Reply[Appended] | KafkaError
 
@@ -170,7 +181,10 @@ def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
 
 
 def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a flexible-version request. Return None if a length other than a batch's needs more than one byte."""
+    """Parse a request in a flexible version.
+
+    Return None if any length takes more than one byte. Only the lengths of record batches may be longer.
+    """
     transactional, acks, timeout_ms, topics, name_size = _HEAD(frame, body_at)
     has_id = version >= _IDS_SINCE
     if transactional or topics != 2 or not (has_id or 0 < name_size < 128):

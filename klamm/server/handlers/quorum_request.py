@@ -22,7 +22,10 @@ _ENDPOINTS_SINCE: Final = {
     apis.FETCH_SNAPSHOT: 1,
     apis.FETCH: 17,
 }
-"""For each API, the first version whose response gets the leader's address (KIP-853). Fetch has the field from v16."""
+"""For each API, the first version in which klamm includes the leader's address in the response (KIP-853).
+
+Fetch gets the address from v17, although the field already exists in v16.
+"""
 
 
 def handle(broker: Broker, context: RequestContext, request: Message) -> Reply[Message]:

@@ -1,4 +1,4 @@
-"""ReadShareGroupState v0 (KIP-932)."""
+"""ReadShareGroupState v0 (KIP-932): return the stored state of share partitions to their leader."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ShareGroupDescribe v1 (KIP-932)."""
+"""ShareGroupDescribe v1 (KIP-932): return the state and members of share groups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat v1 (KIP-932)."""
+"""ShareGroupHeartbeat v1 (KIP-932): join, stay in or leave a share group."""
 
 from __future__ import annotations
 

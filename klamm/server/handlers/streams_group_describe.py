@@ -1,6 +1,7 @@
-"""StreamsGroupDescribe v0-1 (KIP-1071). v1 adds the assignor and the topology description (KIP-1331).
+"""StreamsGroupDescribe v0-1 (KIP-1071): return the state, topology and members of streams groups.
 
-Kafka stores topology descriptions only through a plugin, so klamm never has one.
+v1 adds the assignor and the topology description (KIP-1331). Kafka stores topology descriptions only through a plugin,
+so klamm never returns a description.
 """
 
 from __future__ import annotations

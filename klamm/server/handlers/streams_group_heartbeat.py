@@ -1,6 +1,7 @@
-"""StreamsGroupHeartbeat v0-1 (KIP-1071). v1 can ask the client for a topology description (KIP-1331).
+"""StreamsGroupHeartbeat v0-1 (KIP-1071): join, stay in or leave a streams group.
 
-The broker creates the application's missing internal topics. Until they exist, the response lists them.
+The broker creates the application's missing internal topics. Until they exist, the response lists them. v1 can ask the
+client for a topology description (KIP-1331).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""StreamsGroupTopologyDescriptionUpdate v0 (KIP-1331).
+"""StreamsGroupTopologyDescriptionUpdate v0 (KIP-1331): reject an application's topology description.
 
-Kafka stores descriptions through a Java plugin. Like a Kafka broker without one, klamm rejects them and never asks for
-them.
+Kafka stores descriptions through a Java plugin. Like a Kafka broker without that plugin, klamm rejects descriptions and
+never asks for them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""SyncGroup v0-5: v3 static members (KIP-345); v5 protocol type and name, which are then mandatory (KIP-559)."""
+"""SyncGroup v0-5: distribute the leader's assignment to the members of a classic group.
+
+v3 adds static members (KIP-345). From v5, the request must include the protocol type and name (KIP-559).
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,10 @@
 """TxnOffsetCommit v0-6 (KIP-98): commit offsets that stay pending until the transaction ends.
 
-v2 adds the leader epoch (KIP-320). v3 identifies the member, to fence old ones (KIP-447). v4 can return
-TRANSACTION_ABORTABLE, and v5 adds the group to the transaction (KIP-890). v6 replaces topic names with ids.
+- v2 adds the leader epoch (KIP-320).
+- v3 identifies the member, so that zombie members can be fenced (KIP-447).
+- v4 can return TRANSACTION_ABORTABLE (KIP-890).
+- v5 adds the group to the transaction implicitly (KIP-890).
+- v6 identifies topics by id instead of by name.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""WriteShareGroupState v0-1 (KIP-932). v1 adds the number of delivered records (KIP-1226)."""
+"""WriteShareGroupState v0-1 (KIP-932): store changes to the state of share partitions.
+
+v1 adds the number of records whose delivery is complete (KIP-1226).
+"""
 
 from __future__ import annotations
 

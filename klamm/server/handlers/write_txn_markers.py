@@ -1,9 +1,9 @@
 """WriteTxnMarkers v1-2: a transaction coordinator ends transactions in partitions that this broker leads (KIP-98).
 
-v2 has the transaction version, which selects the check of the producer's epoch (KIP-1228).
+v2 adds the transaction version, which determines how the producer epoch is checked (KIP-1228).
 
-A partition's result is sent when all in-sync replicas have the marker. In `__consumer_offsets` the marker commits or
-drops the pending offsets of the transaction, so the group coordinator appends it.
+A partition's result is sent when all in-sync replicas have the marker. In `__consumer_offsets`, the marker commits or
+drops the transaction's pending offsets, so the group coordinator appends it.
 """
 
 from __future__ import annotations

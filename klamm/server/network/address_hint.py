@@ -1,12 +1,14 @@
 """Warns about clients that look up this node's advertised address but never connect to it.
 
-That points to a mapped port, or to a host name that the client cannot resolve. Such a client repeats the lookup,
-sometimes on a new connection each time, whereas a working client goes on to other APIs. Health checks do not trigger
-the warning, because they ask less often, ask for all topics, or skip ApiVersions. A client that gives up after one
-lookup, as Python clients do, cannot be told from a health check.
+The likely cause is a mapped port, or a host name that the client cannot resolve. Such a client repeats the lookup,
+sometimes on a new connection each time, whereas a working client goes on to other APIs.
 
-Clients behave the same way while one of their partition leaders is down. So lookups do not count while a broker is
-fenced, and with several brokers they must go on for longer than the controller needs to fence one.
+Health checks do not trigger the warning, because they ask less often, ask for all topics, or skip ApiVersions. A client
+that gives up after one lookup, as Python clients do, cannot be told from a health check.
+
+Clients also repeat lookups while one of their partition leaders is down. So lookups do not count while a broker is
+fenced. In a cluster with several brokers, the lookups must also continue for longer than the controller takes to fence
+a broker.
 """
 
 from __future__ import annotations
@@ -40,15 +42,18 @@ LOOKUPS: Final = frozenset(
 """The APIs that clients use before they know the advertised address, or without needing it."""
 
 _FOR_USE: Final = 8
-"""Points for looking up specific topics or a coordinator, which a client does only in order to connect next."""
+"""The score for a lookup of specific topics or a coordinator, which a client does only in order to connect."""
 _FOR_BROKERS: Final = 1
-"""Points for looking up only the brokers, which simple health checks do too."""
+"""The score for a lookup of only the brokers. It is low, because simple health checks do such lookups too."""
 _POINTS: Final = 50
 _DURATION_MS: Final = 5000
 _WINDOW_MS: Final = 15000
-"""The warning is logged when a client reaches `_POINTS` within `_WINDOW_MS`, but no sooner than `_DURATION_MS`."""
+"""The time window in which a client's lookups must score `_POINTS` to trigger the warning.
+
+The lookups must also span at least `_DURATION_MS`.
+"""
 _HOSTS_MAX: Final = 1000
-"""Once clients from this many hosts have connected, the address is assumed to be right."""
+"""The number of hosts whose clients must have connected before the advertised address is assumed to be right."""
 _CLIENTS_MAX: Final = 1000
 
 
@@ -60,7 +65,7 @@ class AddressHint:
         self._connected: set[str] = set()
         """The hosts from which a client has sent more than lookups."""
         self._lookups: dict[tuple[str, str | None], tuple[int, float]] = {}
-        """The points and the time of the first lookup, by (host, client id)."""
+        """Each client's score and the time of its first lookup, by (host, client id)."""
         self._logged: set[str] = set()
 
     def connected(self, client_host: str) -> None:

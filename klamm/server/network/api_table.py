@@ -18,7 +18,7 @@ from klamm.server.security.permissions import Operation, ResourceType
 from klamm.tuples import NamedTuple
 
 SMALL_FRAME_BYTES: Final = 16384
-"""Requests larger than this are decoded in steps, yielding to the event loop in between."""
+"""The maximum size of a request that is decoded at once. Larger requests yield to the event loop in between."""
 
 
 class Responder(Enum):
@@ -29,7 +29,7 @@ class Responder(Enum):
     CONTROLLER = auto()
     """The active controller: brokers forward the request to it."""
     QUORUM = auto()
-    """Any replica of the metadata log, which may refer to the leader."""
+    """Any replica of the metadata log responds, and may redirect the sender to the quorum leader."""
 
 
 class Split(NamedTuple):
@@ -54,7 +54,10 @@ class ApiRow(NamedTuple):
     access: Access
     quota: Quota = Quota.REQUEST
     is_pipelined: bool = False
-    """Whether requests may start before earlier ones of this API have a response. They still take effect in order."""
+    """Whether a request may start while earlier requests of this API still await their response.
+
+    The requests still take effect in order.
+    """
     split: Split | None = None
     has_short_responses: bool = False
     """Whether responses are no larger than their requests, apart from records."""

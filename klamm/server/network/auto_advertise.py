@@ -1,8 +1,10 @@
 """Advertises to each client the address at which it reached a listener that is bound to all interfaces.
 
-Such a listener has no single address that works for all clients. Container port mappings are an exception: the
-container sees its host connect to an address that often exists only inside the container. The host reaches the mapped
-port at localhost, so it gets the registered address, which is localhost.
+Such a listener has no single address that works for all clients.
+
+Container port mappings are an exception. A client on the container's host appears to connect to an address that often
+exists only inside the container. That client really reaches the mapped port at localhost, so it gets the registered
+address, which is localhost.
 """
 
 from __future__ import annotations
@@ -56,7 +58,10 @@ def _scope(address: tuple[Any, ...]) -> str:
 
 
 def port_mapping_sources(disk: Disk) -> frozenset[str] | None:
-    """Return the container's default gateways, from which its host connects, or None outside a container."""
+    """Return the container's default gateways, or None outside a container.
+
+    Connections from the container's host appear to come from these addresses.
+    """
     if not any(map(disk.exists, _CONTAINER_MARKS)):
         return None
     gateways = set()

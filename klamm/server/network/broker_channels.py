@@ -112,7 +112,7 @@ class BrokerChannel:
             reply.resolve(KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed"))
 
     def _restarted(self, broker_id: int) -> None:
-        """Close the connection if this is the broker that restarted, which fails its pending requests."""
+        """Close the connection if `broker_id`, which has restarted, is this channel's broker. Pending requests fail."""
         if broker_id == self._broker_id and self._channel is not None:
             channel, self._channel = self._channel, None
             channel.close()
@@ -139,7 +139,7 @@ class RestartedBrokers(Service):
 
 
 def with_request_timeout(reply: Reply[Message], clock: Clock, timeout_ms: float, request: Message) -> Reply[Message]:
-    """Give a request to the broker in this process the timeout that a `Channel` has."""
+    """Apply a timeout to a request to the broker in this process, as a `Channel` does for remote requests."""
     error = KafkaError(errors.REQUEST_TIMED_OUT, f"no response to {APIS[request.__schema__.key].name} in time")
     return reply.with_timeout(clock, timeout_ms, error)
 

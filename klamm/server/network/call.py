@@ -137,7 +137,7 @@ class Call:
     def handle(self, frame: RecordBytes) -> Work[HandlerResult]:
         """Run the steps up to and including the handler.
 
-        The request has then taken effect, but may lack its response.
+        Afterwards the request has taken effect, but its response may still be pending.
         """
         return self._measured(self._handle(frame))
 
@@ -314,7 +314,8 @@ def serve_on_controller(
     """Serve a request from this node to its own active controller, using the controller listener's handler.
 
     The caller has already applied the policies and counted the request. Set `is_forwarded` if a remote controller would
-    get the request in an Envelope. Raises KafkaError (NOT_CONTROLLER), so that the caller tries another controller.
+    get the request in an Envelope. Raises KafkaError (NOT_CONTROLLER) if this controller is not active, so that the
+    caller tries another controller.
     """
     route = find_route(request.__schema__.key, apis.CONTROLLER)
     if route is None:

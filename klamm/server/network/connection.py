@@ -1,9 +1,9 @@
 """A client connection, which receives requests and sends their responses in the same order.
 
-Ordering: as in Kafka, a request is served only after the earlier ones on its connection have their responses, including
-long polls. So it sees their effects, and its response never shows older state than theirs. The exception is that
-Produce does not wait for an earlier Produce, to keep pipelining fast. With `klamm.lenient`, a long poll ends when the
-next request arrives.
+Ordering: as in Kafka, a request is served only after all earlier requests on its connection have their responses, even
+if they are long polls. A request therefore sees the effects of earlier requests, and never reports older state than
+they did. The exception is that Produce does not wait for an earlier Produce, to keep pipelining fast. With
+`klamm.lenient`, a long poll ends when the next request arrives.
 
 I/O: all connections of a listener read into one scratch buffer. All responses to one read event go out in one write.
 The rest of a long pipeline is served in later event loop iterations.
@@ -43,7 +43,10 @@ MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
 """Bit flags for the reasons why reading is paused."""
 _SHORT_READ_BYTES: Final = 8192
-"""The native Produce path serves this many bytes in well under a millisecond."""
+"""The size up to which a read that the native Produce path serves is not checked against the time budget.
+
+Serving this many bytes takes well under a millisecond.
+"""
 _PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
@@ -78,7 +81,7 @@ class ConnectionHooks(Protocol):
         ...
 
     def read_done(self) -> None:
-        """Called after a read event's responses are written, to wake requests that wait for its appends."""
+        """Called after a read event's responses are written, to wake the requests that wait for appended records."""
         ...
 
     def fault(self, connection: Connection, error: Exception) -> None:
@@ -98,9 +101,9 @@ class _Slot:
 
 
 def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
-    """Return whether `frame` is another fetch of the pending kind. A Fetch that closes its session does not count.
+    """Return whether `frame` is a Fetch or ShareFetch with the same API key as the pending request.
 
-    The Java client sends such a Fetch last, when it shuts down.
+    A Fetch that closes its session does not count. The Java client sends such a Fetch last, when it shuts down.
     """
     if pending_key not in (apis.FETCH, apis.SHARE_FETCH) or int.from_bytes(frame[:2], "big") != pending_key:
         return False
@@ -129,7 +132,7 @@ class Connection(Stream):
         self.active_s = self._now()
         """When the peer last sent data, or a delayed response last completed."""
         self.moved_ms = 0.0
-        """When `has_moved` was last true. The listener maintains this and `is_counted`."""
+        """The time at which `has_moved` last returned true. The listener sets this attribute and `is_counted`."""
         self.is_counted = False
         self._seen = (0.0, 0)
         self.known_headers: dict[int, KnownHeader] = {}
@@ -138,9 +141,9 @@ class Connection(Stream):
         """The version and first bytes of the ApiVersions request, which names the client's software (KIP-511)."""
         self.long_poll: LongPoll | None = None
         self.shortcut: ProduceShortcut | None = None
-        """The native Produce path, set by the dispatcher.
+        """The native fast path for Produce requests, set by the dispatcher.
 
-        It sees each read event first, unless a request is pending.
+        It gets the first chance to serve each read event, unless a request is pending.
         """
         self._muted_until_ms = 0.0
         self._scratch = hooks.scratch
@@ -257,7 +260,8 @@ class Connection(Stream):
     def _unserved(self) -> deque[RecordBytes]:
         """Return the unserved Produce requests that a TLS client sent before it closed the connection.
 
-        A plaintext transport would have delivered them, but here some are still buffered in the TLS object.
+        A plaintext transport delivers all requests before it closes. With TLS, some may still be buffered in the TLS
+        object.
         """
         frames = list(self._postponed)
         tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
@@ -364,8 +368,9 @@ class Connection(Stream):
     # --- serving
 
     def _serve(self, frame: memoryview, size: int) -> None:
-        """Serve a request. `size` is that of the frame's own buffer, or 0 if the frame is in the shared
-        scratch buffer.
+        """Serve a request.
+
+        `size` is the size of the frame's own buffer, or 0 if the frame is in the shared scratch buffer.
         """
         if self.transport is None or self.transport.is_closing():
             return
@@ -408,7 +413,8 @@ class Connection(Stream):
     def _end_long_poll(self) -> None:
         """End a pending long poll if the client has sent another request or EOF.
 
-        A fetch does not end another fetch, because a client that keeps two in flight would then busy-poll.
+        A new fetch does not end a pending fetch, because a client that keeps two fetches in flight would then
+        busy-poll.
         """
         if self.long_poll is not None and self._pending_count:
             if self._postponed:
@@ -474,7 +480,7 @@ class Connection(Stream):
         self._flush()
 
     def _flush(self) -> None:
-        """Write responses up to the first pending one."""
+        """Write the completed responses in order, and stop at the first response that is still pending."""
         slots = self._slots
         while slots and slots[0].response is not None:
             done = slots.popleft()

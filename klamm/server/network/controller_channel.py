@@ -1,8 +1,8 @@
-"""Sends requests to the active controller, by a direct call if it is in this process and over a connection if not.
+"""Sends requests to the active controller: by a direct call if it is in this process, otherwise over a connection.
 
-Both paths use the same handler and timeout. Until the timeout, a request is retried if there is no active controller or
-the contacted one is no longer active. When another controller becomes active, pending requests are resent to it
-immediately, because the old one may never respond.
+Both paths use the same handler and timeout. Until the timeout, a request is retried if there is no active controller,
+or if the contacted controller is no longer active. When another controller becomes active, pending requests are resent
+to it immediately, because the old controller may never respond.
 """
 
 from __future__ import annotations
@@ -92,7 +92,10 @@ class ControllerChannel:
             pending.give_up(_stopping())
 
     def _leader_changed(self) -> None:
-        """Stop waiting for the old controller. While the new one is not known, the old one may still respond."""
+        """Resend pending requests when another controller has become active.
+
+        Nothing is resent while the new controller is unknown, because the old controller may still respond.
+        """
         metadata = self._metadata
         if self._is_closed or metadata.controller_id < 0:
             return

@@ -1,9 +1,10 @@
 """Lets a response wait briefly for the controller, for example to auto-create a topic or allocate producer ids.
 
 Kafka does not wait: it responds with a retriable error. But a healthy controller is usually faster than the client's
-retry, so waiting lets the first response succeed. A wait also delays later responses on the same connection, so it is
-bounded. After one wait times out, there are no more until the controller responds again. Requests from Kafka clients
-wait only with `klamm.lenient`.
+retry, so waiting lets the first response succeed. Requests from Kafka clients wait only with `klamm.lenient`.
+
+A wait also delays later responses on the same connection, so it has a timeout. After a timeout, responses stop waiting
+until the controller responds again.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 WAIT_MS: Final = 2000.0
-"""The longest wait. It allows for a busy machine, on which some clients would otherwise run out of retries."""
+"""The maximum time that a response waits for the controller.
+
+It is long enough for a busy machine, on which some clients would otherwise run out of retries.
+"""
 
 
 class _Waiting:
@@ -53,9 +57,9 @@ class ControllerWait:
         self._is_unavailable = False
 
     def respond(self, missing: Iterable[str], respond: Callable[[], R]) -> R | Reply[R]:
-        """Call `respond()` once everything in `missing` is settled, or after `WAIT_MS`.
+        """Call `respond()` once all names in `missing` are settled, or after `WAIT_MS`.
 
-        Return its result or a Reply.
+        Return the result of `respond()` if there is no need to wait, and otherwise a Reply for that result.
         """
         waiting = _Waiting(set(missing), respond)
         if not waiting.missing or self._is_unavailable or self._controller.metadata.controller_id < 0:
@@ -65,7 +69,10 @@ class ControllerWait:
         return waiting.reply
 
     def settle(self, is_settled: Callable[[str], bool]) -> None:
-        """Mark names as created or rejected, and send the responses that wait for nothing else."""
+        """Stop waiting for the names for which `is_settled` is true, because they were created or rejected.
+
+        Responses that have nothing left to wait for are sent.
+        """
         for waiting in list(self._waiting):
             waiting.missing = {name for name in waiting.missing if not is_settled(name)}
             if not waiting.missing:

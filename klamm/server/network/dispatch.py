@@ -70,8 +70,9 @@ class Dispatcher:
         return True
 
     def half_closed(self, connection: Connection) -> None:
-        """Treat EOF as a disconnect, so that a dead share consumer's records are released before its
-        ShareFetch ends.
+        """Treat EOF as a disconnect.
+
+        This releases a dead share consumer's records without waiting for its pending ShareFetch to end.
         """
         self.disconnected(connection)
 
@@ -153,8 +154,9 @@ class Dispatcher:
     def _resolved(
         self, later: Reply[Encoded], header: KnownHeader, correlation_id: int, request: Message | None, result: Any
     ) -> None:
-        """Encode a delayed result, such as a long poll or an acks wait, without a task or another event
-        loop iteration.
+        """Encode a delayed result, such as the response to a long poll or to a Produce that waited for acks.
+
+        This needs neither a task nor another event loop iteration.
         """
         try:
             if isinstance(result, Exception):
@@ -263,9 +265,10 @@ def _raised(error: Exception) -> Reply[Any]:
 
 
 def _unsupported(api: apis.Api, version: int, high: int, frame: memoryview, correlation_id: int) -> Encoded:
-    """Respond to an unsupported ApiVersions version with UNSUPPORTED_VERSION in v0 format, so that the client retries.
+    """Respond to an ApiVersions request whose version is not supported. Raises ProtocolError for any other API.
 
-    Brokers that support v3 (KIP-511) include their ApiVersions range. Raises ProtocolError for any other API.
+    The response is UNSUPPORTED_VERSION in v0 format, which makes the client retry. If the broker supports v3, the
+    response includes the broker's version range for ApiVersions (KIP-511).
     """
     if api.key != apis.API_VERSIONS:
         served = f"{api.low} to {high} are" if api.low <= high else "none is"

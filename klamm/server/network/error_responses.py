@@ -1,8 +1,8 @@
 """Builds the response to a request that has failed as a whole, for any API, from the message schemas.
 
-As in Kafka, the error goes in the top-level error field if there is one. If there is none, and for a few APIs in any
-case, it is set on each item (topic, partition, group, ...) that the request lists. The responses for fault rules are
-built in `klamm/faults/injected_errors.py`.
+As in Kafka, the error goes in the response's top-level error field. If the response has no such field, the error is set
+on each item (topic, partition, group, ...) that the request lists. A few APIs do both. The responses for fault rules
+are built in `klamm/faults/injected_errors.py`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ log = logging.getLogger(__name__)
 
 _ROWS_PER_STEP: Final = 64
 _PARTS_MAX: Final = 64
-"""The limit on the parts of a compound name, such as a quota entity, that are echoed. No valid name has more."""
+"""The maximum number of parts of a compound name, such as a quota entity, that an error response echoes.
+
+No valid name has more parts.
+"""
 _CODES: Final = frozenset({"error_code", "partition_error_code"})
 _ERROR_FIELDS: Final = _CODES | {"error_message"}
 _UNKNOWN: Final[dict[str, Any]] = {
@@ -47,7 +50,7 @@ _UNKNOWN_IN: Final[dict[str, dict[str, Any]]] = {
 }
 """More "no value" markers, which apply only to specific result structs."""
 _NULL: Final = {apis.JOIN_GROUP: ("protocol_name", 7), apis.DESCRIBE_CLIENT_QUOTAS: ("entries", 0)}
-"""For each API, a top-level field that is null in an error response, and the first version where it is."""
+"""For each API, a top-level field that is null in an error response, and the first version in which it is null."""
 _WITH_RESULTS: Final = {
     apis.ALTER_PARTITION_REASSIGNMENTS: 32767, apis.ELECT_LEADERS: 32767, apis.FETCH: 12, apis.METADATA: 32767,
 }  # fmt: skip
@@ -63,7 +66,10 @@ _REFUSALS: Final[dict[int, str | None]] = {
     )),
     apis.CREATE_TOPICS: "Authorization failed.",
 }  # fmt: skip
-"""Kafka's message for an authorization failure by API, where it is not the error code's default. None means null."""
+"""Kafka's error message for an authorization failure, by API. None means that the message is null.
+
+APIs that are not listed use the error code's default message.
+"""
 _REQUESTED_AS: Final = {"partition_index": "partition"}
 """Result fields whose counterpart in the request has a different name."""
 
@@ -221,8 +227,9 @@ def _place_of(element: Any, fields: Sequence[Field]) -> str:
 
 
 def _moved_replicas(results: Field, version: int, error: KafkaError, request: Any) -> Work[list[Any]]:
-    """Build the results for AlterReplicaLogDirs, whose request groups topics by directory but whose
-    response does not.
+    """Build the error results for AlterReplicaLogDirs.
+
+    This API is a special case, because its request groups topics by directory but its response does not.
     """
     rows: list[Any] = []
     for directory in request.dirs:

@@ -1,4 +1,4 @@
-"""The event loop of a process: uvloop if it is installed, else asyncio's own."""
+"""Creates the event loop of a process, using uvloop if it is installed and otherwise asyncio's default loop."""
 
 from __future__ import annotations
 

@@ -56,9 +56,9 @@ def forward_frame(
 
 
 def forward(broker: Broker, context: RequestContext, request: Message) -> Work[Any]:
-    """Forward the part of a client's request that this broker has validated.
+    """Forward the part of a client's request that this broker has validated to the controller.
 
-    Return the response or raise KafkaError.
+    Return the controller's response. Raises KafkaError.
     """
     api, version = apis.APIS[context.api_key], context.api_version
     header = RequestHeader(

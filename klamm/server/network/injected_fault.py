@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from klamm.server.network.responses import Encoded
 
 AWAITING_RULES: Final = "rules"
-"""The reason for holding clients on a restarted node, until the controls have restored its fault rules."""
+"""The reason under which a restarted node pauses client requests until the controls have restored its fault rules."""
 _MISSES_MAX: Final = 20
 
 
@@ -60,10 +60,10 @@ def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
 
 
 def hold_clients(broker: Broker, reason: str = "") -> Callable[[], None]:
-    """Hold all client requests until the returned function is called. Requests from other nodes are not held.
+    """Pause all client requests until the returned function is called. Requests from other nodes are still served.
 
-    Fault rules apply to the requests once they are released. Calls with the same `reason` share one hold, and a request
-    waits until all holds are released.
+    Fault rules apply to the paused requests once they are released. Calls with the same `reason` share one hold, and a
+    request waits until all holds are released.
     """
     return faults_of(broker).hold_clients(reason)
 
@@ -90,9 +90,9 @@ class BrokerFaults:
         self.underway = Counter[int]()
         """For each rule id, the number of matched requests on which the fault has not taken effect yet."""
         self.lost = WeakSet["Connection"]()
-        """Connections on which a rule has dropped a request and disconnected.
+        """The connections on which a rule has dropped a request and disconnected the client.
 
-        Their later requests must not be served.
+        Later requests on these connections must not be served.
         """
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
         self._states: dict[Rule, _State] = {}
@@ -162,8 +162,10 @@ class BrokerFaults:
             misses[f"{request} at node {self.broker.node_id}{items and ': '}{items}"] = None
 
     def misses(self, rule: Rule) -> tuple[list[str], list[str]]:
-        """Describe the requests that a rule did not match, as two lists: requests of the rule's APIs, and
-        all others.
+        """Describe the requests that a rule did not match.
+
+        The first list has the requests of the APIs that the rule names, and the second has the requests of all other
+        APIs.
         """
         return list(self._states[rule].near_misses), list(self._states[rule].others)
 
@@ -214,7 +216,8 @@ class BrokerFaults:
 class InjectedFault:
     """The fault injected into one request. Any method raises ProtocolError if the connection must be closed.
 
-    `applied` has several rules if they inject errors for different items, and none if only a fetch session is repaired.
+    `applied` holds the rules that fired. It has several rules if they inject errors for different items of the request.
+    It is empty if the request only has to repair a fetch session that an earlier fault changed.
     """
 
     def __init__(
@@ -263,7 +266,7 @@ class InjectedFault:
     def with_error(self, response: Message | None) -> Message | None:
         """Return a copy of the response with the injected error.
 
-        It is a copy because handlers may cache response parts.
+        The original is not modified, because handlers may cache parts of their responses.
         """
         assert self._rule is not None
         if response is None:

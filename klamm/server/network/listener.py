@@ -69,7 +69,7 @@ class Listener:
         *,
         tls: TlsContext | None = None,
     ) -> None:
-        """`tls` is None if connections are not encrypted."""
+        """Create the listener without binding it. `tls` is None if connections are not encrypted."""
         self._server, self._network, self._clock, self._tls = server, network, clock, tls
         self.memory = memory
         self.limits = limits
@@ -89,9 +89,9 @@ class Listener:
         self.is_paused = self._is_closed = False
 
     async def start(self, host: str, port: int, *, is_serving: bool = True) -> int:
-        """Bind the address and return its port. Without `is_serving`, connections are refused until `admit`.
+        """Bind the address and return its port. Raises OSError.
 
-        Raises OSError.
+        If `is_serving` is false, connections are refused until `admit` is called.
         """
         self._host = host
         self._listening = await self._network.listen(self._connection, host, port, is_serving=is_serving, tls=self._tls)
@@ -123,7 +123,10 @@ class Listener:
             transport.resume_reading()
 
     def opened(self, connection: Connection) -> bool:
-        """Check a new connection against the limits. Return False to close it, as is always done after `close`."""
+        """Check a new connection against the limits, and return False if it must be closed.
+
+        Once the listener is closed, this always returns False.
+        """
         connection.client_host = seen_from(self._host, canonical(connection.client_host))
         connection.moved_ms = self._clock.monotonic_ms()
         connection.is_counted = True

@@ -1,11 +1,12 @@
 """Limits the memory that large requests use on a node (docs/internals/decisions/0003-memory-for-requests.md).
 
 Incomplete requests may grow until the limit is reached. Their connections are then paused and queued. To guarantee
-progress, one connection at a time is "favoured" and may exceed the limit to complete its request. The choice alternates
-between the connection with the fewest missing bytes and the one that has waited longest.
+progress, one connection at a time is "favoured": it may exceed the limit, using an excess allowance, to complete its
+request. The choice alternates between the connection with the fewest missing bytes and the connection that has waited
+longest.
 
-A favoured client that sends nothing loses that status. If the incomplete requests of such clients have used up the
-excess allowance too, the favoured client instead gets a little more time and is then disconnected.
+A favoured client that goes silent loses that status, but keeps its memory. Such clients can eventually use up the
+excess allowance. From then on, a favoured client that goes silent gets a little more time and is then disconnected.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ if TYPE_CHECKING:
 SILENCE_MS: Final = 50
 """How long a favoured client may stay silent while others wait."""
 GIVE_UP_MS: Final = 1000
-"""How long a favoured client may stay silent before it is disconnected, if it has grown and the excess is used up."""
+"""How long a favoured client may stay silent before it is disconnected.
+
+This applies only if the excess allowance is used up, and the client's request has grown since it was favoured.
+"""
 READ_BYTES: Final = 65536
 """The size of a read while memory is short."""
 
@@ -102,7 +106,10 @@ class RequestMemory:
         return holder not in self._waiting
 
     def _resume_waiting(self) -> None:
-        """Resume waiting connections in order while there is memory, then favour one of those still waiting."""
+        """Resume waiting connections in order while there is memory.
+
+        Then favour one of the connections still waiting.
+        """
         waiting = self._waiting
         room = -(-(self.limit_bytes - self.used_bytes) // READ_BYTES)
         while waiting and room > 0:

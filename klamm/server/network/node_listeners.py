@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 REQUEST_MEMORY_BYTES: Final = 512 * 1024 * 1024
-"""The limit for large requests if `queued.max.request.bytes` is not set."""
+"""The memory limit for all large requests together, if `queued.max.request.bytes` is not set."""
 
 
 class NodeListeners:
@@ -77,7 +77,10 @@ class NodeListeners:
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
         self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
-        """The dynamic `listeners` entries that the static ones override since startup, by name. None means no entry."""
+        """The entries of the dynamic `listeners` setting that static listeners have overridden since startup.
+
+        The key is the listener name. A value of None means that the dynamic setting has no entry for that listener.
+        """
         follow_stores(broker)
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
@@ -107,7 +110,9 @@ class NodeListeners:
         )
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
-        """Return the host to bind. If an IPv4 and an IPv6 listener share a port, neither may bind the
+        """Return the host to bind for a listener.
+
+        If an IPv4 and an IPv6 listener share a port, each is restricted to its exact host, so that it does not bind the
         other's address.
         """
         ports = [each.port for each in (*self._configured, *self._broker.config.listeners.controller)]
@@ -132,11 +137,10 @@ class NodeListeners:
     # -- startup --
 
     async def open_for_controllers(self, *, with_fixed_ports: bool) -> dict[str, int]:
-        """Open either the controller listeners with a fixed port or those with port 0. Return the ports by listener
-        name.
+        """Open one group of controller listeners, and return their ports by listener name. Raises OSError.
 
-        Listeners with port 0 are opened first, before the quorum starts, and their connections wait until the second
-        call. Raises OSError.
+        This is called twice. The first call, with `with_fixed_ports` false, opens the listeners with port 0 before the
+        quorum starts. Their connections wait until the second call, which opens the listeners with a fixed port.
         """
         ports = {}
         for listener in self._controllers:
@@ -154,7 +158,7 @@ class NodeListeners:
     async def _start_for_controllers(self, listener: Listener, endpoint: ConfiguredEndpoint) -> int:
         """Start a controller listener.
 
-        For port 0, reuse the last run's port if it is free, because other nodes know it.
+        If its configured port is 0, reuse the port from the last run if it is free, because other nodes know that port.
         """
         host = self._host_to_bind(endpoint)
         if not endpoint.port and (last := self._broker.metadata.voter_ports.get(endpoint.name)):
@@ -204,7 +208,7 @@ class NodeListeners:
     def _may_serve_other_machines(self) -> bool:
         """Return whether to register this machine's name instead of localhost.
 
-        A sole voter in a container keeps localhost, where the container's host reaches the mapped port.
+        A sole voter in a container keeps localhost, because the container's host reaches the mapped port at localhost.
         """
         config = self._broker.config
         if has_other_machines(config):
@@ -214,9 +218,10 @@ class NodeListeners:
         )
 
     async def machine_name(self) -> str:
-        """Return the host to register for a listener on all interfaces.
+        """Return the host to register for a listener that binds all interfaces.
 
-        A name that does not resolve is only used if the settings name other machines, which may know it.
+        A machine name that does not resolve locally is used only if the settings name other machines, because those may
+        be able to resolve it.
         """
         from klamm.system.machine_name import machine_name, resolvable_machine_name
 
@@ -302,7 +307,10 @@ class NodeListeners:
         self._changing = None
 
     async def close(self) -> None:
-        """Close all connections and abort their requests: the logs are closed next, and another node may open them."""
+        """Close all connections and abort their requests.
+
+        No request may outlive this call, because the logs are closed next and another node may then open them.
+        """
         self._steps.close()
         if self._changing is not None:
             self._changing.cancel()

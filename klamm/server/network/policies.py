@@ -28,13 +28,13 @@ class Observer(Protocol):
     def ended(self, call: Call, response: Message | None) -> None:
         """Called when a request completes.
 
-        `response` is None if there is none, or if the connection is closed instead.
+        `response` is None if the request gets no response, or if the connection is closed instead of responding.
         """
         ...
 
 
 class Policies(NamedTuple):
-    """The policies of one node. A field that is None imposes nothing. Each change creates a new object."""
+    """The policies of one node. A field is None if that policy is not in use. Each change creates a new object."""
 
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
 """The pattern of a follower's client id, which is the same in Kafka."""
 _OTHER_WORK: Final = "klamm-node-"
-"""The client id prefix of all other requests that nodes send to brokers."""
+"""The client id prefix of the requests that nodes send to brokers, apart from follower fetches."""
 
 
 class RequestCount:

@@ -24,7 +24,7 @@ RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
 """The maximum response size. A request can list one item a million times, and its response must not exhaust memory."""
 _JOIN_BELOW_BYTES: Final = 65536
 _COPY_BELOW_BYTES: Final = 16384
-"""Larger chunks are sent as they are."""
+"""The size below which chunks are copied and joined. Larger chunks are sent without copying."""
 _PARTS_MAX: Final = 4096
 
 Encoded = list[RecordBytes]

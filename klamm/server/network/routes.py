@@ -1,6 +1,6 @@
 """A route combines a row of the API table with the API's message classes and handler.
 
-Those are imported when the API's first request arrives.
+The message classes and the handler are imported when the API's first request arrives.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class KnownHeader:
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
         self.context = self.direct_context = context
-        """`direct_context` is used for requests on the fast path, which have no `Call`."""
+        """The context of these requests. `direct_context` is its variant for the fast path, which has no `Call`."""
         self.count = count
         self.version = context.api_version
         self.data = data

@@ -27,7 +27,7 @@ TIME: Final = "request_percentage"
 MUTATIONS: Final = "controller_mutation_rate"
 KEYS: Final = frozenset({PRODUCER, CONSUMER, TIME, MUTATIONS})
 _RATES_KEPT: Final = 10_000
-"""Once this many rates are tracked, those of inactive clients are dropped."""
+"""The number of tracked rates at which the rates of inactive clients are dropped."""
 
 QuotaLimits = Mapping["QuotaEntity", Mapping[str, float]]
 
@@ -74,8 +74,10 @@ class MetadataQuotas:
         mutations: Windows,
         is_lenient: bool = False,
     ) -> None:
-        """With `is_lenient`, a fetch that exceeds the quota still gets its records, and the client is
-        throttled after.
+        """Create the quota tracker.
+
+        If `is_lenient` is true, a fetch that exceeds the quota still gets its records, and the client is throttled
+        afterwards.
         """
         self._is_lenient = is_lenient
         self._clock, self._limits, self._windows, self._mutation_windows = clock, limits, windows, mutations

@@ -1,9 +1,10 @@
 """Limits the number of connections and their creation rate (KIP-402, KIP-612).
 
 As in Kafka, a connection from an address that is at its limit is rejected. A listener that is full, or that is
-accepting too fast, pauses instead, so its clients wait. The inter-broker listener is exempt from the broker-wide limits
-unless it is the only listener. For each of its connections over the limit, another listener closes its longest-idle
-connection.
+accepting too fast, pauses instead, so its clients wait.
+
+The inter-broker listener is exempt from the broker-wide limits unless it is the only listener. Whenever an inter-broker
+connection takes the broker over its limit, another listener closes its longest-idle connection.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ UNLIMITED: Final = 0x7FFFFFFF
 _IPV4_IN_IPV6: Final = bytes(10) + b"\xff\xff"
 _WARN_AGAIN_MS: Final = 60000
 _RATES_KEPT: Final = 1000
-"""Once this many addresses are tracked, the rates of inactive ones are dropped."""
+"""The number of tracked addresses at which the rates of inactive addresses are dropped."""
 
 
 class ConnectionLimit(NamedTuple):
@@ -140,7 +141,7 @@ class ConnectionQuotas:
     # -- connections --
 
     def accepted(self, name: str) -> None:
-        """Count an accepted connection. Call `closed` when it ends, even if it is then rejected."""
+        """Count an accepted connection. Call `closed` when the connection ends, even if it ends by being rejected."""
         self._total += 1
         listener = self._listeners.get(name)
         if listener is None:
@@ -164,18 +165,18 @@ class ConnectionQuotas:
         self._check(name, listener)
 
     def admit(self, address: str) -> bool:
-        """Count a connection from a `canonical` address.
+        """Count a connection from a `canonical` address, and return False if the address has too many connections.
 
-        Return False if it has too many. Either way, call `left` later.
+        Whatever the result, call `left` when the connection closes.
         """
         count = self._addresses.get(address, 0)
         self._addresses[address] = count + 1
         return count < self._overrides.get(address, self._limits.per_address)
 
     def excess_ms(self, address: str) -> float:
-        """Count a new connection against the address's rate.
+        """Count a new connection against the address's connection rate quota.
 
-        If it is over, do not count it and return the throttle time.
+        If the rate exceeds the quota, the connection is not counted, and the throttle time is returned.
         """
         rates = self._limits.address_rates
         rate_max = rates.get(address, rates.get("", UNLIMITED)) if rates else UNLIMITED

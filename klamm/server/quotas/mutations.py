@@ -81,6 +81,6 @@ def _result(key: int, element: Any, known: TopicImage | None) -> Any:
 
 
 def add_results(response: Any, refused: Sequence[Any]) -> None:
-    """Add the results of refused topics to the response for the others."""
+    """Append the results of the refused topics to `response`, which has the results of the accepted topics."""
     name = _RESULTS[type(response).__schema__.key]
     setattr(response, name, [*getattr(response, name), *refused])

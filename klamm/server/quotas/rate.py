@@ -7,10 +7,10 @@ from collections import deque
 
 
 class Rate:
-    """A rate over sampling windows, like Kafka's Rate.
+    """A rate that is measured over sampling windows, like Kafka's Rate.
 
-    The elapsed time counts as at least all windows but one. So with the default 11 windows, a one-window burst may run
-    at ten times the limit.
+    The rate is the total amount divided by the elapsed time, and that time counts as at least the length of all windows
+    but one. With the default of 11 windows, a burst within one window may therefore run at ten times the limit.
     """
 
     __slots__ = ("_window_count", "_window_ms", "_windows")

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 LEADER: Final = "leader.replication.throttled"
 FOLLOWER: Final = "follower.replication.throttled"
-"""Setting prefixes. `.rate` completes the broker setting, and `.replicas` the topic setting."""
+"""The prefix of the follower-side throttle settings. `LEADER` is the prefix of the leader-side settings.
+
+The broker setting is the prefix plus `.rate`, and the topic setting is the prefix plus `.replicas`.
+"""
 
 
 class ReplicationQuota:

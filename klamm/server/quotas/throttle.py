@@ -1,5 +1,6 @@
-"""The interface between request handling and client quotas: what a request has used, and the resulting
-throttle time.
+"""The interface between request handling and client quotas.
+
+It describes the resources that a request has used, and the resulting throttle time.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Usage:
     def __init__(self, clock: Clock, request_bytes: int, *, has_connection: bool = True) -> None:
         self._clock = clock
         self.has_connection = has_connection
-        """Whether the request came on a Kafka connection, which can be muted. HTTP requests do not."""
+        """Whether the request came on a Kafka connection, which can be muted. This is false for HTTP requests."""
         self.request_bytes = request_bytes
         self.request: Message | None = None
         """The decoded request, or None for a small request that was served without message objects."""

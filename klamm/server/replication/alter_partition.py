@@ -53,7 +53,7 @@ class AlterPartitionManager:
     def propose(self, partition: Partition, change: IsrChange) -> None:
         """Send `change` with the next request.
 
-        It fails with OPERATION_NOT_ATTEMPTED if the partition has one pending.
+        The change fails with OPERATION_NOT_ATTEMPTED if the partition already has a pending change.
         """
         key = partition.topic_id, partition.index
         assert partition.replication is not None

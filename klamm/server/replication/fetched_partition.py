@@ -61,7 +61,9 @@ class FetchedPartition:
         return pending
 
     def start(self) -> None:
-        """Truncate untrusted records: those after a gap or, if the log has no epochs, those above the high
+        """Truncate the untrusted records before fetching starts.
+
+        Records after a gap in the log are untrusted. If the log has no leader epochs, so are the records above the high
         watermark.
         """
         plog = self.partition.log

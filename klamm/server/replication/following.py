@@ -31,7 +31,7 @@ class State(enum.Enum):
     """The state of a followed partition."""
 
     TRUNCATING = "truncating"
-    """The log has no epochs: it is truncated to the high watermark before the first fetch."""
+    """The log has no leader epochs, so it is truncated to the high watermark before the first fetch."""
     FETCHING = "fetching"
     FAILED = "failed"
     """The partition is not fetched until the metadata has a new leader epoch."""
@@ -88,10 +88,10 @@ class Truncation(NamedTuple):
 
 
 def truncation(log: FollowedLog, epoch: int, end_offset: int, fetch_offset: int) -> Truncation:
-    """Return where to truncate, given that `epoch`, the last one that both logs may share, ends at `end_offset`.
+    """Return where to truncate the follower's log.
 
-    If the follower does not have that epoch, it truncates to the end of its own previous epoch and fetches again
-    (KIP-279).
+    `epoch` is the last epoch that both logs may share, and it ends at `end_offset` in the leader's log. If the follower
+    does not have that epoch, it truncates to the end of its own previous epoch and fetches again (KIP-279).
     """
     if end_offset < 0:
         return Truncation(fetch_offset, True)
@@ -107,7 +107,10 @@ def truncation(log: FollowedLog, epoch: int, end_offset: int, fetch_offset: int)
 
 
 class Restart(NamedTuple):
-    """How to recover from OFFSET_OUT_OF_RANGE. With `is_full`, delete all records and restart the log at `offset`."""
+    """How to recover from OFFSET_OUT_OF_RANGE.
+
+    If `is_full` is true, all records are deleted and the log restarts at `offset`.
+    """
 
     offset: int
     is_full: bool
@@ -116,8 +119,9 @@ class Restart(NamedTuple):
 def restart(own_end: int, leader_start: int, leader_end: int) -> Restart:
     """Decide how to recover from OFFSET_OUT_OF_RANGE.
 
-    A follower that is ahead of the leader, as after an unclean election, truncates to the leader's end offset. One that
-    is behind the leader's start offset restarts its log there. Any other continues fetching.
+    A follower that is ahead of the leader, as after an unclean election, truncates to the leader's end offset. A
+    follower that is behind the leader's start offset restarts its log at that offset. Any other follower continues
+    fetching.
     """
     if leader_end < own_end:
         return Restart(leader_end, False)
@@ -128,7 +132,10 @@ class ErrorAction(enum.Enum):
     """How to handle a partition's error."""
 
     RETRY_LATER = "retry later"
-    """Retry after `replica.fetch.backoff.ms`. By then the metadata may be up to date, or a torn record complete."""
+    """Retry after `replica.fetch.backoff.ms`.
+
+    By then the metadata may be up to date, or a partly written record may be complete.
+    """
     ASK_OFFSETS = "ask offsets"
     """Request the leader's start and end offsets, then call `restart`."""
     FAIL = "fail"

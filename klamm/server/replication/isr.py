@@ -46,8 +46,8 @@ class Follower:
     def fetched(self, offset: int, log_start_offset: int, leader_end: int, now_ms: float, broker_epoch: int) -> None:
         """Record a fetch from `offset` that arrived when the leader's log ended at `leader_end`.
 
-        A busy leader is always slightly ahead. So a follower that reaches the end offset the leader had at its previous
-        fetch counts as caught up at the time of that fetch.
+        A busy leader is always slightly ahead of its followers. So if `offset` reaches the leader's end offset as of
+        the follower's previous fetch, the follower counts as caught up at the time of that previous fetch.
         """
         if offset >= leader_end:
             self.last_caught_up_ms = max(self.last_caught_up_ms, now_ms)
@@ -95,9 +95,9 @@ class PendingIsrChange(NamedTuple):
 class Replication:
     """A leader's replication state for one partition.
 
-    `isr` is the last ISR known to be committed, including the leader. A pending change may or may not be committed
-    already. So the high watermark waits for the larger of the two sets (`maximal_isr`), while acks=all requests are
-    admitted based on the committed one.
+    `isr` is the last ISR that the controller is known to have committed, including the leader. The controller may or
+    may not have committed a pending change already. So the high watermark waits for the larger of the committed and the
+    pending ISR (`maximal_isr`), while acks=all requests are admitted based on the committed ISR.
     """
 
     __slots__ = (
@@ -141,9 +141,9 @@ class Replication:
         """Apply the partition's metadata. Return False if it is older than the controller's last response.
 
         A pending change is dropped only if the metadata is newer than the state that the change was based on. Kafka
-        also drops it if the metadata merely repeats the controller's last response. But the change may still be
-        accepted then, and a leader that ignores the added replica could commit records that this replica lacks when it
-        is elected next.
+        also drops the change if the metadata merely repeats the controller's last response. That is unsafe, because the
+        controller may still accept the change. The leader would then commit records without waiting for the added
+        replica, which could be elected next and lack those records.
 
         The leader never has anything to recover, whatever the recovery state says, and reports RECOVERED with its next
         change (KIP-704).
@@ -170,11 +170,11 @@ class Replication:
     # -- offsets --
 
     def high_watermark(self, leader_end: int, now_ms: float, is_eligible: Eligible) -> int | None:
-        """Return the offset up to which all required replicas have the log, or None if it must not advance.
+        """Return the offset up to which all required replicas have the log, or None if the high watermark must stay.
 
-        Besides the maximal ISR, this waits for followers that are about to join, meaning eligible and caught up by
-        time. Otherwise an advancing high watermark could keep a follower out forever. Nothing is committed while the
-        ISR is below `min_isr` (KIP-966).
+        The required replicas are the maximal ISR, plus the followers that are about to join it: those that are eligible
+        and were caught up within the lag time. Without them, an advancing high watermark could keep a follower out of
+        the ISR forever. Nothing is committed while the ISR is smaller than `min_isr` (KIP-966).
         """
         if len(self.isr) < self.min_isr:
             return None

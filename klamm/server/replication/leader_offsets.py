@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 LATEST: Final = -1
 EARLIEST_LOCAL: Final = -4
 _VERSION: Final = 9
-"""Replicas do not negotiate versions. Every KRaft broker with JBOD support has this one."""
+"""The ListOffsets version to send, because replicas do not negotiate versions.
+
+Every KRaft broker with JBOD support serves this version.
+"""
 
 Topic = ListOffsetsRequest.ListOffsetsTopic
 

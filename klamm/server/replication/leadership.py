@@ -24,7 +24,10 @@ class Leadership:
         self._settings = settings
         self._context = context
         self._min_insync_replicas: dict[str, int] = {}
-        """A cache by topic that lasts for one metadata change, which may affect many partitions of a topic."""
+        """The `min.insync.replicas` of each topic, cached for the duration of one metadata change.
+
+        A single change may affect many partitions of a topic.
+        """
 
     def on_metadata_change(self) -> None:
         """Drop the settings cached from the previous metadata image."""

@@ -1,7 +1,7 @@
-"""Moves of replicas between the log directories of this broker (KIP-113, KIP-858), one at a time.
+"""Moves replicas between this broker's log directories (KIP-113, KIP-858), one replica at a time.
 
-A move copies the log, and then new records. When the copy has caught up, its directory is reported to the controller.
-When the metadata has the new directory, the copy replaces the log.
+A move copies the log, and then keeps copying new records. When the copy has caught up, its directory is reported to the
+controller. When the metadata has the new directory, the copy replaces the log.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ _CHUNK_BYTES: Final = 1_048_576
 _CAUGHT_UP_MS: Final = 20.0
 """How often to check for new records once the copy has caught up."""
 _BUSY_CHECKS_MAX: Final = 25
-"""After this many checks that find writes in progress, the move blocks until they complete and then finishes."""
+"""The maximum number of times that a move postpones its last step because writes are in progress.
+
+After that, the move blocks until the writes complete, and then finishes.
+"""
 _NAME_BYTES_MAX: Final = 255
 _SUFFIX_BYTES: Final = len(".-future") + 32
 
@@ -68,8 +71,9 @@ class LogDirMoves:
         self._moves: dict[TopicPartition, Move] = {}
         self._assigned: set[TopicPartition] = set()
         self._confirmed: dict[TopicPartition, int] = {}
-        """The moves whose target is already in the metadata, each with the number of checks that found
-        pending writes.
+        """The moves whose target directory is already in the metadata.
+
+        The value counts the checks that could not finish the move because writes were pending.
         """
         self._requested: dict[TopicPartition, bytes] = {}
         """The requested directory ids of replicas that do not exist yet."""
@@ -80,8 +84,8 @@ class LogDirMoves:
     def move(self, topic: str, index: int, path: str, topic_id: bytes | None) -> int:
         """Start moving a replica to the directory at `path`, and return an error code.
 
-        `topic_id` is None if this broker has no such replica yet. It will then be created in that directory. A move in
-        progress to a different directory is cancelled.
+        `topic_id` is None if this broker does not have the replica yet. The replica will then be created in that
+        directory. If the replica is already being moved to a different directory, that move is cancelled.
         """
         key, path = (topic, index), path.replace(os.sep, "/")
         if len(topic.encode()) + len(f"-{index}") + _SUFFIX_BYTES > _NAME_BYTES_MAX:

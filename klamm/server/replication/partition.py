@@ -55,7 +55,7 @@ class PartitionContext(Protocol):
     def is_alive(self, replica_id: int) -> bool: ...
 
     def wake_soon(self) -> None:
-        """Wake the requests that wait for appends in the next event loop iteration."""
+        """Schedule a wakeup, for the next event loop iteration, of the requests that wait for appends."""
         ...
 
     def broker_epoch(self) -> int:
@@ -102,13 +102,15 @@ class Partition(Replica):
         replication: Replication | None = None,
         context: PartitionContext | None = None,
     ) -> None:
-        """If `replication` is given, it must be up to date with the metadata, and `context` is required."""
+        """Create the leader replica. If `replication` is given, it must match the metadata, and `context`
+        is required.
+        """
         super().__init__(topic, topic_id, index, log, leader_id, leader_epoch, wake_later)
         log.take_gap()  # followers will copy any gap, so it must not cause a truncation later
         self.first_offset = log.next_offset
         """The end of the log when this broker became the leader."""
         self.append_count = self.failed_append_count = self.bytes_in = 0
-        """Counters since this broker became the leader."""
+        """The numbers of appends, failed appends and appended bytes since this broker became the leader."""
         self.is_internal = topic in INTERNAL_TOPICS
         self.isr = isr
         """The last ISR known to be committed by the controller."""
@@ -141,12 +143,12 @@ class Partition(Replica):
     ) -> Appended:
         """Append a batch from a producer or coordinator.
 
-        Raises KafkaError: NOT_ENOUGH_REPLICAS for acks=-1 below min.insync.replicas, INVALID_TOPIC_EXCEPTION if a
-        client writes to an internal topic, or an error of the log. With `at_once`, raises TakesLong if validation would
-        be slow.
-
         If the result's `written` is not None, the write is still in progress. Until it completes, the buffer must not
         change and the producer must not get a response.
+
+        Raises KafkaError with NOT_ENOUGH_REPLICAS if acks is -1 and the ISR is below min.insync.replicas, with
+        INVALID_TOPIC_EXCEPTION if a client writes to an internal topic, or with an error from the log. If `at_once` is
+        true and validation would be slow, raises TakesLong.
         """
         if self.is_internal and origin == validation.CLIENT:
             raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, f"only brokers can write to {self.topic}")
@@ -170,10 +172,10 @@ class Partition(Replica):
         return appended
 
     def produce(self, batches: memoryview, now_ms: int, acks: int, runtime: Runtime) -> Appended | Reply[Appended]:
-        """Append a client's batch like `append`, but validate it on a thread if that would be slow.
+        """Append a client's batch like `append`, but validate it on a thread if validation would be slow.
 
-        Batches are appended in arrival order. So while one is being validated on the thread, later batches for this
-        partition go there too.
+        Batches must be appended in arrival order. So while a batch is being validated on the thread, later batches for
+        this partition are validated on the thread too.
         """
         if not self._checks_under_way:
             try:
@@ -254,8 +256,8 @@ class Partition(Replica):
     def when_replicated(self, end_offset: int, done: Callable[[int], None]) -> None:
         """Call `done(error code)` when all in-sync replicas have everything below `end_offset`, or on an error.
 
-        NOT_ENOUGH_REPLICAS_AFTER_APPEND: the ISR has become smaller than `min.insync.replicas`;
-        NOT_LEADER_OR_FOLLOWER: this broker is no longer the leader.
+        The error is NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has become smaller than `min.insync.replicas`, and
+        NOT_LEADER_OR_FOLLOWER if this broker is no longer the leader.
         """
         if self._resigned_code:  # leadership was lost during the write; the new leader may have other records here
             done(self._resigned_code)
@@ -305,8 +307,8 @@ class Partition(Replica):
     def check_follower(self, replica_id: int, leader_epoch: int) -> None:
         """Raise KafkaError if this broker's metadata does not list `replica_id` as a follower.
 
-        The follower may have newer metadata. If it sent a `leader_epoch`, the error is therefore UNKNOWN_LEADER_EPOCH.
-        Without one (-1), it is NOT_LEADER_OR_FOLLOWER.
+        The follower may have newer metadata, so the error is UNKNOWN_LEADER_EPOCH if it sent a `leader_epoch`. If
+        `leader_epoch` is -1, the error is NOT_LEADER_OR_FOLLOWER.
         """
         if self.replication is None or replica_id not in self.replication.followers:
             code = errors.NOT_LEADER_OR_FOLLOWER if leader_epoch < 0 else errors.UNKNOWN_LEADER_EPOCH
@@ -356,7 +358,10 @@ class Partition(Replica):
     # -- offsets --
 
     def is_behind_its_epoch(self, end_offset: int) -> bool:
-        """Return whether `end_offset` is before this leader's epoch, so it cannot know yet what is committed."""
+        """Return whether `end_offset` is before the start offset of this leader's epoch.
+
+        If so, the leader cannot know yet which records are committed.
+        """
         return self.replication is not None and self.replication.epoch_start_offset > end_offset
 
     def on_high_watermark(self, callback: Callable[[int], None]) -> None:
@@ -373,7 +378,10 @@ class Partition(Replica):
     # -- deleting records --
 
     def delete_records(self, offset: int) -> int:
-        """Delete records below `offset` (-1: the high watermark). Returns the new log start. Raises KafkaError."""
+        """Delete the records below `offset`, and return the new log start offset. Raises KafkaError.
+
+        An `offset` of -1 means the high watermark.
+        """
         start = self.log.delete_records(offset)
         for follower in self.followers.values():
             follower.on_append()  # respond now: DeleteRecords waits until followers have deleted, too

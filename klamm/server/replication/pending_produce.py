@@ -128,9 +128,9 @@ class PendingProduce:
             self._await(result, partition, appended)
 
     def begin(self, clock: Clock, timeout_ms: int) -> Reply[Message | None]:
-        """Start waiting, after all results are added.
+        """Start waiting for the results. Call this after all results have been added.
 
-        Those not replicated within `timeout_ms` get REQUEST_TIMED_OUT.
+        Batches that are not replicated within `timeout_ms` get REQUEST_TIMED_OUT.
         """
         self._clock, self._timeout_ms = clock, max(timeout_ms, 0)
         self._continue()

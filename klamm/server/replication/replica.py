@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 class Wakeable(Protocol):
-    """Something with waiting requests. It is woken once for all changes in a read event."""
+    """An object with waiting requests, such as a replica. It is woken once for all changes in a read event."""
 
     def wake(self) -> None: ...
 
@@ -57,10 +57,15 @@ class Replica:
         """The callbacks of waiting fetches in arrival order. They are called when the high watermark advances."""
         self._wake_later = wake_later
         self.fetch_count = self.failed_fetch_count = self.bytes_out = 0
-        """Counters of consumer fetches since this broker became the leader or a follower."""
+        """The numbers of consumer fetches, failed fetches and fetched bytes since this replica took its
+        current role.
+        """
 
     def check_epoch(self, current_leader_epoch: int) -> int:
-        """Compare the client's leader epoch (-1: unknown) with this replica's (KIP-320). Returns an error code."""
+        """Compare the client's leader epoch with this replica's, and return an error code (KIP-320).
+
+        An epoch of -1 means that the client does not know the epoch, and always passes.
+        """
         if current_leader_epoch in (-1, self.leader_epoch):
             return errors.NONE
         return errors.FENCED_LEADER_EPOCH if current_leader_epoch < self.leader_epoch else errors.UNKNOWN_LEADER_EPOCH

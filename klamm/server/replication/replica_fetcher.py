@@ -34,7 +34,10 @@ log = logging.getLogger(__name__)
 
 _THROTTLED_MS: Final = 100.0
 _RETRY_MAX_MS: Final = 60_000.0
-"""The longest delay after repeated unexpected errors of a partition; the first is `replica.fetch.backoff.ms`."""
+"""The maximum retry delay after repeated unexpected errors of a partition.
+
+The first delay is `replica.fetch.backoff.ms`.
+"""
 
 
 class FetcherSettings(NamedTuple):
@@ -62,7 +65,7 @@ class FetcherDependencies(NamedTuple):
 
 
 class ReplicaFetcher:
-    """Fetcher number `index` of those that fetch from broker `leader_id`."""
+    """Fetches partitions from broker `leader_id`. `index` is this fetcher's number among that leader's fetchers."""
 
     def __init__(self, dependencies: FetcherDependencies, leader_id: int, index: int) -> None:
         self._dependencies = dependencies
@@ -228,7 +231,7 @@ class ReplicaFetcher:
         self._continue()
 
     def _continue(self) -> None:
-        """Wake requests that wait for the fetched records. Errors there do not stop the fetcher."""
+        """Wake the requests that wait for the fetched records. An error in doing so does not stop the fetcher."""
         try:
             self._dependencies.read_done()
         finally:
@@ -327,7 +330,10 @@ class ReplicaFetcher:
             self._failed(fetched, error)
 
     def _failed(self, fetched: FetchedPartition, error: Exception) -> None:
-        """Schedule a restart from the log's state at that time, because the failed operation may be partly done."""
+        """Handle an unexpected error by scheduling a restart of the partition's fetching.
+
+        The restart reads the fetch position from the log again, because the failed operation may be partly done.
+        """
         name, delay_ms = (
             f"{fetched.partition.topic}-{fetched.partition.index}",
             float(self._dependencies.settings.backoff_ms),

@@ -1,4 +1,4 @@
-"""Lookup of this broker's replicas by topic name or id, with Kafka's error codes for those that it does not have."""
+"""Looks up this broker's replicas by topic name or id, and raises Kafka's error codes for missing replicas."""
 
 from __future__ import annotations
 

@@ -61,9 +61,9 @@ class Replicas(ReplicaIndex):
         self._unopened: set[TopicIdPartition] = set()
         """Partitions whose log could not be opened yet, because of the open file limit or a file in use."""
         self._refilling: set[TopicIdPartition] = set()
-        """Lost replicas that are being refetched into a new log.
+        """The lost replicas that are being refetched into a new log.
 
-        The metadata marks them as lost until they are in sync.
+        The metadata marks these replicas as lost until they are in sync.
         """
         self._retry_timer: Timer | None = None
         self._awaited: dict[tuple[bytes, int], Reply[None]] = {}

@@ -37,7 +37,7 @@ RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 class ReplicationDependencies(NamedTuple):
     """The dependencies for replicating with other brokers.
 
-    `broker_epoch` returns this broker's, or -1 if unregistered.
+    `broker_epoch` returns this broker's epoch, or -1 if the broker is not registered.
     """
 
     channels: Channels
@@ -74,7 +74,9 @@ class ReplicationContext:
         """The throttle for moves between log directories; it applies to all replicas."""
         self._isr_changes: AlterPartitionManager | None = None
         self._fetchers: ReplicaFetchers | None = None
-        """`_isr_changes` and `_fetchers` are created on first use, because a single broker needs neither."""
+        """The replica fetchers. Like `_isr_changes`, they are created on first use, as a single broker
+        needs neither.
+        """
         self._timer: Timer | None = None
         self._is_closed = False
 

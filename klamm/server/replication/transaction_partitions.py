@@ -87,7 +87,7 @@ class _Coordinator:
 class TransactionPartitions:
     """A client for all transaction coordinators, like Kafka's AddPartitionsToTxnManager.
 
-    `image` returns the metadata.
+    `image` is a function that returns the current metadata image.
     """
 
     def __init__(

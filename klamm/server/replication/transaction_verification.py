@@ -36,7 +36,10 @@ _TO_RETRY: Final = frozenset(
 
 
 class NotVerified(KafkaError):
-    """A batch was rejected before it reached the log. As in Kafka, only some errors have a message for the client."""
+    """Raised for a batch that was rejected before it reached the log.
+
+    As in Kafka, only some error codes come with a message for the client.
+    """
 
     def __init__(self, code: int, client_message: str | None = None) -> None:
         super().__init__(code, client_message)

@@ -31,7 +31,10 @@ class AccessCheck(NamedTuple):
     listed: str = ""
     """The response array that lists all resources when the request names none. Denied resources are left out."""
     instead: tuple[Operation, ResourceType] | None = None
-    """An alternative permission that also suffices, either on the cluster or on any resource of the given type."""
+    """An alternative permission that also passes the check.
+
+    It is an operation on the cluster, or an operation on at least one resource of the given type.
+    """
     when: Callable[[Broker, Any], bool] | None = None
     """A predicate that selects the requests which need the permission, or None if all do."""
     is_for_new: bool = False
@@ -68,5 +71,8 @@ def on_topics(
 
 
 def on_configs(operation: Operation) -> Access:
-    """Check config resources: topics and groups by name; brokers, loggers and client metrics as the cluster."""
+    """Return the access rule for config APIs.
+
+    Topics and groups are checked by name. Brokers, loggers and client metrics need the permission on the cluster.
+    """
     return (AccessCheck(operation, None, "resources"),)

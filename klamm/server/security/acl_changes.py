@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 class AclChanges(Service):
-    """Closes consumers' fetch sessions when ACLs change, because a topic is authorized only when a request names it."""
+    """Closes consumers' fetch sessions when ACLs change, so that their topics are authorized again.
+
+    A topic is authorized only when a request names it, and requests within a session omit unchanged topics.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker

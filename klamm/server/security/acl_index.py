@@ -24,7 +24,7 @@ _IMPLIED: Final = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""For each operation, the operation that allowing it also allows."""
+"""The implied operations. For example, an ACL that allows Read also allows Describe."""
 
 
 class AclRule(NamedTuple):
@@ -35,7 +35,7 @@ class AclRule(NamedTuple):
     operations: int
     """A bit mask in which bit n stands for the operation with code n, including implied operations."""
     named: int
-    """The bit mask without implied operations."""
+    """The bit mask of only the operations that the ACL names, without implied operations."""
     is_denial: bool
 
     def applies(self, principal: str, host: str) -> bool:

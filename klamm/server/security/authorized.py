@@ -1,7 +1,7 @@
-"""The authorized-operations bit masks (KIP-430) that allow everything for each resource type.
+"""The authorized-operations bit masks (KIP-430) with all operations allowed, one for each resource type.
 
-Handlers report these, and the authorizer, if there is one, clears the denied bits. Bit n stands for the operation with
-code n.
+Handlers put these masks in their responses. If there is an authorizer, it then clears the bits of denied operations.
+Bit n stands for the operation with code n.
 """
 
 from __future__ import annotations

@@ -254,7 +254,10 @@ class Authorization:
         return response
 
     def _limit_operations(self, fields: _OperationFields, response: Any) -> Work[Any]:
-        """Clear denied operations from the response's bit masks. As in Kafka, all are cleared without DESCRIBE."""
+        """Clear the denied operations from the response's bit masks.
+
+        As in Kafka, a resource's whole mask is cleared if the client lacks DESCRIBE on the resource.
+        """
         if fields.array and any(type(row) is bytes for row in getattr(response, fields.array)):
             response = yield from self._decoded(response)
         for part in in_parts(getattr(response, fields.array) if fields.array else [response], _ELEMENTS_PER_STEP):

@@ -41,7 +41,7 @@ class ListenerGuard:
             self.mapping_rules = parse_rules(settings.get("ssl.principal.mapping.rules"))
 
     def around(self, server: RequestServer) -> RequestServer:
-        """Wrap `server` in one that authenticates each client before it passes on requests."""
+        """Wrap `server` in a `RequestServer` that authenticates each client before it passes on requests."""
         if self.sasl is not None:
             from klamm.server.security.sasl.server import SaslServer
 

@@ -40,7 +40,7 @@ class HttpAccess:
     """Authenticates and authorizes requests on all HTTP ports of a node. Raises ConfigError for invalid settings."""
 
     def __init__(self, broker: Broker, node_secret: str = "") -> None:
-        """`node_secret` is the secret that all nodes share, or "" if there is none."""
+        """Set up access control. `node_secret` is the secret that all nodes share, or "" if there is none."""
         listener = http_listener(broker.config)
         self._broker, self._node_secret = broker, node_secret
         self._streams: dict[StreamedBody, Callable[[], str | None]] = {}

@@ -67,7 +67,7 @@ def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
 
 
 def _check_fixed(used: ListenerSettings, new: ListenerSettings, differing: list[str]) -> None:
-    """Refuse new values that the listener would not apply."""
+    """Raise ConfigError for a changed setting that the open listener cannot apply."""
     for name in differing:
         key = security_key(name)
         if key is None or key.startswith(STORE_KEYS) or rows(BROKER)[key].state == NO_EFFECT:

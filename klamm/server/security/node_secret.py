@@ -66,9 +66,9 @@ def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, 
 
 
 def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Return overrides for `given` that let nodes without their own users form a quorum when ACLs are enabled.
+    """Return overrides for `given` that let nodes form a quorum when ACLs are enabled but nodes have no logins.
 
-    They are needed because a controller serves only super users until it has loaded the ACLs from the quorum.
+    The overrides are needed because a controller serves only super users until it has loaded the ACLs from the quorum.
     """
     authorizer = authorizer_settings(given)
     is_secured = split_protocol_map(given.get(PROTOCOL_MAP, "")).get(CONTROLLER) in PROTECTED

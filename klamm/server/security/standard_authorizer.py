@@ -32,9 +32,11 @@ class StandardAuthorizer:
         *,
         allows_without_rules: bool = False,
     ) -> None:
-        """`acls` returns None until the node has loaded them. Until then, all but super users get a KafkaError.
+        """Create the authorizer.
 
-        With `allows_without_rules`, everyone may access resources that have no ACLs.
+        `acls` returns the current ACLs, or None until the node has loaded them. While it returns None, all clients but
+        super users get a KafkaError. If `allows_without_rules` is true, everyone may access resources that have no
+        ACLs.
         """
         self._too_early: set[str] = set()
         self._acls, self._super_users, self._default = acls, frozenset(super_users), allows_without_rules

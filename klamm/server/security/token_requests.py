@@ -31,9 +31,9 @@ def may_use_tokens(context: RequestContext) -> bool:
 def change_expiry(
     broker: Broker, context: RequestContext, decide: Callable[[int], Decision[int, Message]]
 ) -> Work[tuple[int, int]]:
-    """Renew or expire a token on the controller.
+    """Renew or expire a token on the controller, and return (error code, new expiry time).
 
-    Return (error code, new expiry time). `decide` gets the current time.
+    `decide` is called with the current time.
     """
     if not may_use_tokens(context):
         return errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, NO_TIME

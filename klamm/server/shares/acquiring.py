@@ -88,7 +88,10 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
 
 
 def _room(delivery: Delivery, limits: AcquireLimits) -> int:
-    """Return how many offsets to acquire. If no lock is free, only redeliveries can use them."""
+    """Return how many offsets the fetch may acquire.
+
+    If no record lock is free, the result is `max_records`, but only redeliveries can count against it.
+    """
     free = limits.max_locks - delivery.window
     return min(limits.max_records, free) if free > 0 else limits.max_records
 
@@ -124,8 +127,9 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Acquire
 
 
 def _again(spans: Sequence[Span], end: int, limits: AcquireLimits, room: int) -> Iterator[tuple[int, int]]:
-    """Yield the offset ranges to redeliver from one delivery batch: all up to `end`, unless the limit is strict.
+    """Yield the offset ranges to redeliver from one delivery batch.
 
+    Normally these are all of `spans` up to offset `end`. If the limit is strict, they cover at most `room` records.
     Records that have failed repeatedly are redelivered in ever smaller groups and finally one by one, to isolate a
     poison record.
     """

@@ -30,7 +30,10 @@ log = logging.getLogger(__name__)
 
 REJECTED: Final = b"Offset rejected by client."
 FAILED: Final = b"Offset delivery count exceeded the threshold."
-"""Kafka's texts for the cause of a dead letter, which is sent in a record header."""
+"""The cause of a dead letter that reached the delivery limit, in Kafka's wording.
+
+Like `REJECTED`, it is sent in a record header.
+"""
 
 _VERSION_MIN: Final = 2
 _ENABLED: Final = "errors.deadletterqueue.group.enable"
@@ -38,11 +41,14 @@ _CREATES: Final = "errors.deadletterqueue.auto.create.topics.enable"
 _PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 _BATCH_BYTES_MAX: Final = 1 << 20
 _BATCH_RECORDS_MAX: Final = 250
-"""Larger batches would block the event loop. A single record can be as large as the topic allows."""
-_DECOMPRESSED_BYTES_MAX: Final = 16 << 20
-"""Records in batches that decompress to more are not copied, unless the topic accepts that size.
+"""The maximum number of records in a dead-letter batch, because building larger batches blocks the event loop.
 
-Kafka applies only the topic's limit.
+Batches are also limited to `_BATCH_BYTES_MAX`, but a single record can be as large as the topic allows.
+"""
+_DECOMPRESSED_BYTES_MAX: Final = 16 << 20
+"""The maximum decompressed size of a batch whose records are copied to dead letters, with `klamm.lenient`.
+
+If the dead-letter topic accepts larger batches, its limit applies instead. Kafka applies only the topic's limit.
 """
 _READ_BYTES: Final = 16384
 _REFUSED: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD})

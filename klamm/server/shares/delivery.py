@@ -36,7 +36,10 @@ class DeliveryBatch(NamedTuple):
 
 
 UNREAD: Final = DeliveryBatch(-1, -1)
-"""The batch of offsets that the stored state does not cover. They are acquired like new ones if the log has them."""
+"""The placeholder batch for offsets that the stored state does not cover.
+
+If the log has these offsets, they are acquired like new records.
+"""
 
 
 class Span:
@@ -77,16 +80,19 @@ class Delivery:
     """The in-flight state of one share partition, as described in the module docstring. Callers pass in the time."""
 
     def __init__(self, start_offset: int, batches: Iterable[StateBatch] = ()) -> None:
-        """Restore the state stored by the share coordinator. Offsets that it does not cover count as undelivered."""
+        """Restore the state stored by the share coordinator.
+
+        Offsets that the state does not cover count as undelivered.
+        """
         self.start_offset = self.new_offset = start_offset
-        """`new_offset` is the first offset that has never been acquired."""
+        """The first in-flight offset (`start_offset`), and the first offset never acquired (`new_offset`)."""
         self.spans: list[Span] = []
         self.delivered = 0
         """The number of records after the start offset that are acknowledged or archived."""
         self.failed_state = ARCHIVED
-        """The state for records that are rejected or fail too often.
+        """The state that records enter when they are rejected or reach the delivery limit.
 
-        It is ARCHIVING if there is a dead-letter topic.
+        It is ARCHIVING if the group has a dead-letter topic, and otherwise ARCHIVED.
         """
         for batch in batches:
             if batch.first_offset > self.new_offset:
@@ -103,9 +109,9 @@ class Delivery:
             self.delivered += span.size
 
     def add(self, batch: DeliveryBatch) -> None:
-        """Add a batch of available records, which are new or lie within one unread span.
+        """Add a batch of available records. The records must be new, or lie within one unread span.
 
-        Skipped offsets are not in the log.
+        A new batch may begin after `new_offset`, if the log does not have the offsets in between.
         """
         if batch.first < self.new_offset:
             (span,) = self._cut_out(*batch)
@@ -143,11 +149,13 @@ class Delivery:
     def acknowledge(
         self, member: str, acknowledgements: Iterable[Acknowledgement], limit: int, renewed_until_ms: float
     ) -> list[StateBatch]:
-        """Start a state change for acquired records, either all or none. Return the new states, to be passed to
-        `settle`.
+        """Start the state changes for a member's acknowledgements. Either all of them are started or none.
 
-        A record released after `limit` deliveries is archived instead. Raises KafkaError with INVALID_REQUEST for
-        offsets that were never acquired, and with INVALID_RECORD_STATE if the member does not hold the records.
+        Return the new states, which the caller must pass to `settle`. A record that is released after `limit`
+        deliveries is archived instead.
+
+        Raises KafkaError with INVALID_REQUEST for offsets that were never acquired, and with INVALID_RECORD_STATE if
+        the member does not hold the records.
         """
         changed: list[StateBatch] = []
         renewed: list[Span] = []
@@ -276,8 +284,9 @@ class Delivery:
         return self.spans[low : self.divide(last + 1)]
 
     def divide(self, offset: int) -> int:
-        """Split the span that contains `offset` at that offset, and return the index of the first span from
-        there on.
+        """Split the span that contains `offset`, so that a span begins at `offset`.
+
+        Return the index of the first span that begins at or after `offset`.
         """
         index = bisect_left(self.spans, offset, key=_last)
         if index == len(self.spans) or self.spans[index].first >= offset:

@@ -41,7 +41,7 @@ def name_leaders(
 ) -> list[Any]:
     """Fill in the current leader for partitions that this broker does not lead, and return those leaders' addresses.
 
-    `rows` pairs each result with its topic id.
+    `rows` holds a (topic id, partition result) pair for each partition in the response.
     """
     nodes: dict[int, Any] = {}
     for topic_id, row in rows:

@@ -1,4 +1,4 @@
-"""The settings with which a share group reads records. Groups can override the broker's."""
+"""The settings with which a share group reads records. A group can override the broker's defaults."""
 
 from __future__ import annotations
 

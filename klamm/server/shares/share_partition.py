@@ -40,7 +40,10 @@ _LEADER_CODES: Final = {
 }
 """Maps share coordinator errors to the errors that members get."""
 _ROUNDS_MAX: Final = 8
-"""A fetch returns empty after this many reads that find only aborted records. The next fetch continues from there."""
+"""The maximum number of reads in one fetch that find only aborted records.
+
+After that the fetch returns no records, and the next fetch continues where it stopped.
+"""
 
 
 class ShareStates(Protocol):
@@ -169,7 +172,10 @@ class SharePartition:
         return range(offset, self.partition.visible_end(settings.isolation_level))
 
     def readable_bytes(self, *, is_counted: bool) -> float:
-        """Return the bytes available to acquire. Without `is_counted`, return just 1 or 0. Raises KafkaError."""
+        """Return the number of bytes that are available to acquire. Raises KafkaError.
+
+        If `is_counted` is false, the result is just 1 if there are any bytes and 0 if not.
+        """
         offsets = self._next_offsets(self._settings())
         if offsets and is_counted:
             return readable_bytes(self.partition.log, offsets)

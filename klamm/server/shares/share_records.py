@@ -19,15 +19,19 @@ if TYPE_CHECKING:
 
 _READ_BYTES_MIN: Final = 4096
 _GROWTH_MAX: Final = 16
-"""A read is at most this many times the size of all earlier reads, because record sizes are only estimated."""
+"""The maximum size of a read, as a multiple of the total size of all earlier reads.
+
+The limit is needed because record sizes are only estimated.
+"""
 
 _first = attrgetter("first")
 
 
 class ShareRecords:
-    """Lazily reads whole batches in `offsets`, up to `max_bytes`. With `min_one`, the first batch may be larger.
+    """Lazily reads the whole batches in `offsets`, up to `max_bytes`.
 
-    A member may accept megabytes but acquire only a few records, so batches are read only when `read_to` needs them.
+    If `min_one` is true, the first batch may exceed `max_bytes`. A member may accept megabytes but acquire only a few
+    records, so batches are read only when `read_to` needs them.
     """
 
     def __init__(
@@ -86,12 +90,12 @@ class _Aborted:
         self._known: defaultdict[int, deque[AbortedTxn]] = defaultdict(deque)
         """The loaded transactions by producer id, in offset order."""
         self._known_below = 0
-        """No transaction in `_later` begins below this offset."""
+        """The offset below which all aborted transactions are loaded. No transaction in `_later` begins below it."""
 
     def has(self, batch: Batch) -> bool:
-        """Return whether the next batch is aborted.
+        """Return whether `batch`, the next batch in offset order, belongs to an aborted transaction.
 
-        Control batches do not count, because members skip those themselves.
+        Control batches never count as aborted, because members skip them on their own.
         """
         if not batch.is_transactional or batch.is_control:
             return False

@@ -39,9 +39,12 @@ _RETRIED: Final = frozenset(
 RETRY_MS: Final = 20.0
 """The first retry backoff. It doubles with each attempt."""
 ATTEMPTS: Final = 11
-"""The attempts take about 20 seconds in total. Kafka gives up after 31 seconds."""
+"""The maximum number of attempts for a request. They take about 20 seconds, whereas Kafka gives up after 31."""
 ATTEMPTS_PER_CREATION: Final = 5
-"""Topic creation is retried only this often, because each failure is logged and likely to recur."""
+"""The number of attempts between two tries to create the share state topic.
+
+Creation is not tried on every attempt, because each failure is logged and likely to recur.
+"""
 
 Rows: TypeAlias = Mapping[SharePartitionKey, Any]
 """The request or response struct of each partition."""

@@ -18,7 +18,8 @@ def for_each_partition(
 ) -> list[Result] | Reply[list[Result]]:
     """Call `ask` for each partition in the request, and return the results grouped by topic.
 
-    As in Kafka, a request without a group id gets no results, and a partition listed twice gets one.
+    As in Kafka, a request without a group id gets no results, and a partition that is listed twice gets a single
+    result.
     """
     rows: dict[tuple[bytes, int], Row | Reply[Row]] = {}
     if request.group_id:

@@ -55,7 +55,7 @@ class WaitingShareFetch:
         """The partitions that have failed. They are not retried during this fetch."""
         self._timer: Timer | None = None
         self._is_busy = False
-        """Suppresses wakeups during an attempt, and for good once the fetch is done."""
+        """Whether wakeups are ignored. This is true during an attempt, and stays true once the fetch is done."""
         is_followed = poll is not None and poll.is_followed
         if not self._attempt(is_last=request.max_wait_ms <= 0 or not self._keys or is_followed):
             self._timer = clock.call_later(request.max_wait_ms, self._end)

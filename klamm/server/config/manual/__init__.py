@@ -1,5 +1,6 @@
-"""Each setting has one hand-written row here: a sentence about it, and its effect in klamm.
+"""The documentation of the settings. Each setting has one `Row`, with a description and its effect in klamm.
 
-Begin with `row.py`. The rows are only imported for a warning, for DescribeConfigs with documentation, and for
-docs/reference/settings.md. A test of an effect names its settings with the mark `settings`.
+Begin with `row.py`. The rows are imported only to log a warning, to serve DescribeConfigs with documentation, and to
+generate docs/reference/settings.md. A test that checks the effect of settings names them with the pytest mark
+`settings`.
 """

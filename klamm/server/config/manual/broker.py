@@ -1,4 +1,4 @@
-"""The settings of brokers and controllers; those of TLS, SASL and ACLs are in `security.py`."""
+"""The documentation of broker and controller settings. TLS, SASL and ACL settings are in `security.py`."""
 
 from __future__ import annotations
 

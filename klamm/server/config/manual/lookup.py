@@ -1,4 +1,4 @@
-"""Looks up the row of a setting."""
+"""Looks up the documentation row of a setting."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _ROWS: Final[Mapping[Kind, Mapping[str, Row]]] = {
 
 
 def rows(kind: Kind) -> Mapping[str, Row]:
-    """By name. The quotas of users, clients and addresses have one table."""
+    """Return the documentation rows of a kind of settings, by name. User, client and IP quotas share one table."""
     return _ROWS.get(kind, resources.CLIENT_QUOTA_ROWS)
 
 
 def row_of(kind: Kind, name: str) -> Row | None:
-    """That of a setting, also of one with a listener prefix. None if the setting is unknown."""
+    """Return the documentation row of a setting, or None if it is unknown. `name` may have a listener prefix."""
     key = prefixed_key(name) if kind == BROKER else None
     if key is None or key.name == name:
         return rows(kind).get(name) or (rows(BROKER_QUOTA).get(name) if kind == BROKER else None)

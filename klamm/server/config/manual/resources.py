@@ -1,4 +1,4 @@
-"""The settings of topics, groups, client metrics and quotas."""
+"""The documentation of topic, group, client metrics and quota settings."""
 
 from __future__ import annotations
 

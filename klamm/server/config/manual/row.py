@@ -1,4 +1,4 @@
-"""The row of a setting, and the groups in which the tables list them."""
+"""Defines `Row`, which documents one setting, and the helpers that build tables of rows."""
 
 from __future__ import annotations
 
@@ -13,10 +13,13 @@ NO_EFFECT: Final = "no effect"
 
 
 class Row(NamedTuple):
-    """`reason`: why a setting is refused or has no effect; for an effective one, the difference to Kafka, if any.
+    """The documentation of one setting: a description, and its effect in klamm.
 
-    `is_live`: changes apply while the node runs. Other settings are read at the start, and only from the node's own
-    configuration: file, environment or arguments.
+    `reason` says why the setting is refused or has no effect. For an effective setting, it says how klamm differs from
+    Kafka, if it does.
+
+    `is_live` is true if changes apply while the node runs. Other settings are read at startup, and only from the node's
+    own configuration: the file, the environment or the command line.
     """
 
     sentence: str

@@ -1,4 +1,4 @@
-"""The settings of TLS, SASL, ACLs and delegation tokens."""
+"""The documentation of TLS, SASL, ACL and delegation token settings."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from klamm.server.config.values import ConfigError
 
 CONFIG_DIR: Final = "/opt/bitnami/kafka/config"
 MOUNTED_DIR: Final = "/bitnami/kafka/config"
-"""Where users mount files. Bitnami's image copies them to `CONFIG_DIR`."""
+"""The directory in which users mount files. Bitnami's image copies the files to `CONFIG_DIR`."""
 
 _DEFAULT: Final = "default of Bitnami's image"
 _DEFAULT_PASSWORD: Final = "bitnami"
@@ -85,7 +85,7 @@ def _find(image: ImageSettings, name: str) -> str | None:
 
 
 def _value(image: ImageSettings, variable: str) -> str:
-    """Return the value of a variable. Its deprecated name takes precedence."""
+    """Return the value of a variable. If the variable is also set under its deprecated name, that value wins."""
     return image.variable(_OLD_NAMES.get(variable, variable)) or image.variable(variable)
 
 
@@ -139,7 +139,7 @@ def _required(image: ImageSettings, name: str) -> str:
 
 
 def _add_client_auth(image: ImageSettings, variable: str, name: str) -> None:
-    """Set client authentication from a variable. If the setting is there too, the stricter level wins.
+    """Set the client authentication setting `name` from `variable`. If both are set, the stricter level wins.
 
     Releases of the image disagree on which of the two takes precedence.
     """

@@ -72,12 +72,13 @@ class ImageSettings:
 
 
 def add_stores(image: ImageSettings) -> None:
-    """Add the key store, trust store and their passwords from /etc/kafka/secrets. Raises ConfigError for a missing
-    file.
+    """Add the key store, trust store and their passwords from /etc/kafka/secrets.
 
-    The images read these variables only if an advertised listener's name ends in SSL, and read the trust store
-    variables only if clients are asked for certificates. In other cases an explicit setting, such as
-    ssl.keystore.location, wins.
+    The images read these variables only if an advertised listener's name ends in SSL. They read the trust store
+    variables only if clients are asked for certificates. Where the images would not read a variable, an explicit
+    setting such as ssl.keystore.location wins.
+
+    Raises ConfigError for a missing file.
     """
     is_read = "SSL://" in image.texts.get(ADVERTISED, "")
     asking = {name for name, text in image.texts.items() if name.endswith(CLIENT_AUTH) and "req" in text.lower()}

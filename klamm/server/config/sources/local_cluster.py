@@ -16,7 +16,7 @@ from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 CONTROLLER_ID_FIRST: Final = 101
-"""Dedicated controllers have the ids 101, 102, ..."""
+"""The id of the first dedicated controller. Further controllers have the ids 102, 103 and so on."""
 CLIENTS: Final = "PLAINTEXT"
 REPLICAS_MAX: Final = 3
 IN_SYNC_MAX: Final = 2
@@ -31,13 +31,17 @@ RESERVED: Final = (
 
 
 BROKER_OVERRIDES: Final = {AUTO_JOIN: "false"}
-"""Overrides for broker-only nodes. The user may give these settings for all nodes, but only controllers accept them."""
+"""Overrides for broker-only nodes.
+
+The user may give these settings for all nodes, but only controllers accept them.
+"""
 
 
 class LocalNode(NamedTuple):
     """A node of a local cluster.
 
-    `port` is for clients and `controller_port` for other nodes; 0 means no such listener.
+    `port` is the client listener's port, and `controller_port` the controller listener's. A port of 0 means that the
+    node does not have that listener.
     """
 
     node_id: int
@@ -45,7 +49,7 @@ class LocalNode(NamedTuple):
     port: int
     controller_port: int
     controller_host: str = DEFAULT_HOST
-    """Loopback by default, because the controller listener usually has no authentication."""
+    """The controller listener's host. It defaults to loopback, because that listener usually has no authentication."""
 
     @property
     def roles(self) -> tuple[str, ...]:
@@ -91,9 +95,9 @@ def settings_of(
 ) -> dict[str, str]:
     """Return the server.properties of `node`, from the user's settings for all nodes (`given`) and the cluster layout.
 
-    By default, internal and new topics get one replica per broker, up to three. With `static_voters`, the settings list
-    the voters. Without it, the voters are stored in the metadata (KIP-853), and the settings list only the controllers'
-    addresses.
+    By default, internal and new topics get one replica per broker, up to three. If `static_voters` is true, the
+    settings list the voters. Otherwise the voters are stored in the metadata (KIP-853), and the settings list only the
+    controllers' addresses.
     """
     brokers = sum(1 for other in nodes if other.port)
     replicas, in_sync = str(min(REPLICAS_MAX, brokers)), str(min(IN_SYNC_MAX, brokers))

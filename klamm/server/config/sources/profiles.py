@@ -43,9 +43,9 @@ DEFAULT_PORT: Final = 9092
 def single_node(given: Mapping[str, str]) -> dict[str, str]:
     """Return the settings that `given` lacks to form a single-node cluster, or nothing if it sets process.roles.
 
-    Kafka requires process.roles. Without it, klamm starts a combined broker and controller, whose controller listener
-    gets a free loopback port. That listener is appended to `listeners` and the protocol map if they lack it. If another
-    listener uses TLS or SASL, `NodeListeners` does not open the added one.
+    Kafka requires process.roles. If it is not set, klamm starts a combined broker and controller, whose controller
+    listener gets a free loopback port. That listener is added to `listeners` and to the protocol map if it is missing
+    there. If another listener uses TLS or SASL, `NodeListeners` does not open the added listener.
     """
     if "process.roles" in given:
         return {}

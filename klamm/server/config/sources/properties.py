@@ -35,9 +35,10 @@ class PropertiesError(ValueError):
 
 
 def decode(data: bytes) -> str:
-    """Decode a file according to its byte-order mark, or as UTF-8, falling back to Latin-1, which Java always uses.
+    """Decode a properties file. Use its byte-order mark if it has one, and otherwise try UTF-8 and then Latin-1.
 
-    Trying UTF-8 first is safe: the result differs only for files that Java would garble.
+    Java always uses Latin-1. Trying UTF-8 first is safe, because the result differs only for files that Java would
+    garble.
     """
     try:
         return decode_text(data)

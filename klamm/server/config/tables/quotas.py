@@ -1,4 +1,4 @@
-"""Quota keys: of brokers, of users and clients, of addresses, and the SCRAM credentials that go with users.
+"""The quota keys of brokers, users, clients and IP addresses, and the keys of users' SCRAM credentials.
 
 One row per key. `keys.ConfigKey` describes the columns.
 """

@@ -24,7 +24,10 @@ from klamm.tuples import NamedTuple
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
 _QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)
 _LETTER: Final = r"[A-Za-z_$]|[^\0-\x9f]"
-"""Written as a negated class, because a range of all non-ASCII characters takes many milliseconds to compile."""
+"""A regular expression for the letters that can begin a word, including non-ASCII characters.
+
+It uses a negated class, because a range of all non-ASCII characters takes many milliseconds to compile.
+"""
 _WORD: Final = re.compile(f"(?:{_LETTER})(?:{_LETTER}|[0-9.-])*")
 _WORD_OF_FILE: Final = re.compile(f"(?:{_LETTER}|[*])(?:{_LETTER}|[*0-9.-])*")
 _ESCAPE: Final = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
@@ -60,7 +63,7 @@ def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> 
 
 
 def options_of(modules: list[LoginModule], class_name: str) -> Mapping[str, str]:
-    """Return the options of the first module of the given class, or of the first module if there is none.
+    """Return the options of the first module with `class_name`. If no module has that class, use the first module.
 
     A JAAS section can hold the modules of several mechanisms.
     """
@@ -109,7 +112,7 @@ def parse_jaas_file(text: str, properties: Mapping[str, str] | None = None) -> d
 
 class _Parser:
     def __init__(self, text: str, properties: Mapping[str, str] | None) -> None:
-        """`properties` is None when parsing a setting, where `${name}` has no special meaning."""
+        """Start parsing `text`. `properties` is None for a setting's value, where `${name}` is not expanded."""
         self._text, self._properties = re.sub(r"\r\n?", "\n", text), properties
         self._word = _WORD if properties is None else _WORD_OF_FILE
         self._end = self._position = 0

@@ -12,7 +12,7 @@ from klamm.server.security.sasl.kerberos_names import KerberosRule, short_name
 
 _NO_LAYER: Final = 1
 _OFFER: Final = bytes((_NO_LAYER, 0, 0, 0))
-"""Offers no security layer. After authentication, signing and encryption are left to TLS."""
+"""The server's security layer offer, which is "no layer". Signing and encryption are left to TLS."""
 
 
 class Keytab:

@@ -19,7 +19,10 @@ _PARAMETER: Final = re.compile(r"\$(\d*)")
 
 
 class KerberosRule(NamedTuple):
-    """A rule for names with `components` parts before the realm. With None, it is the DEFAULT rule."""
+    """A mapping rule for principals that have `components` parts before the realm.
+
+    If `components` is None, this is the DEFAULT rule.
+    """
 
     components: int | None
     format: str = ""

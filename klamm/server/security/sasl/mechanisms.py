@@ -88,7 +88,10 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
 
 
 def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, str]) -> Validate:
-    """Return the token validator. It accepts unsecured tokens unless Kafka's handler for signed ones is configured."""
+    """Return the function that validates OAuth tokens.
+
+    It accepts unsecured tokens, unless Kafka's callback handler for signed tokens is configured.
+    """
     from klamm.server.security.sasl.issuer import Issuer
     from klamm.server.security.sasl.key_set import read_keys
     from klamm.server.security.sasl.token_validation import SignedTokens, TokenRules, UnsecuredTokens

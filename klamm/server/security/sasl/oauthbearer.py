@@ -21,7 +21,7 @@ _AUTH: Final = re.compile(r"(?P<scheme>\w+) +(?P<token>[-_~+/.a-zA-Z0-9]+=*)")
 
 
 class InvalidTokenError(Exception):
-    """A token was rejected. `scope` is the required scope if lacking it is the token's only fault."""
+    """Raised for a rejected token. If the token's only fault is a missing scope, `scope` is that scope."""
 
     def __init__(self, reason: str, scope: str | None = None) -> None:
         super().__init__(reason)

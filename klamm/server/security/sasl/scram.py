@@ -1,4 +1,4 @@
-"""SASL/SCRAM (RFC 5802, RFC 7677): the server knows no password, only keys derived from it."""
+"""SASL/SCRAM (RFC 5802, RFC 7677). The server stores no passwords, only keys that are derived from them."""
 
 from __future__ import annotations
 
@@ -49,10 +49,11 @@ class ScramExchange:
         secret: bytes,
         usual: Callable[[], tuple[bytes, int]] = lambda: (bytes(16), ITERATIONS_MIN),
     ) -> None:
-        """Unknown users get fake credentials, so that a client cannot find out which users exist.
+        """Start an exchange.
 
-        `secret` seeds their salts, which are stable like real ones. `usual` returns a real user's salt and iteration
-        count, which the fake ones imitate.
+        Unknown users get fake credentials, so that a client cannot find out which users exist. `secret` seeds the fake
+        salts, which makes them stable like real salts. `usual` returns a real user's salt and iteration count, which
+        the fake credentials imitate.
         """
         self._usual = usual
         self._hash, self._credential_of, self._new_nonce = HASHES[mechanism], credential, nonce

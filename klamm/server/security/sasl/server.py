@@ -59,7 +59,7 @@ class _Client:
     __slots__ = ("exchange", "expires_ms", "has_headers", "identity", "mechanism", "repeated_ms", "state", "timer")
 
     def __init__(self, timer: Timer) -> None:
-        """`timer` closes the connection if the client does not authenticate."""
+        """Create the state. `timer` closes the connection if the client does not authenticate in time."""
         self.timer = timer
         self.state = _State.VERSIONS
         self.exchange: Exchange | None = None
@@ -84,7 +84,7 @@ class SaslServer:
         clock: Clock,
         highest: Callable[[int, str | None], int] = lambda key, client_id: APIS[key].high,
     ) -> None:
-        """`highest(key, client_id)` returns the highest version of an API for a client."""
+        """Wrap `server`. `highest(key, client_id)` returns the highest version of an API that a client may use."""
         self._server, self._settings, self._clock, self._highest = server, settings, clock, highest
         self.listener_name = server.listener_name
         self._serve = server.serve

@@ -17,7 +17,7 @@ _KNOWN_MAX: Final = 1024
 
 
 class TokenCredentials:
-    """The token credentials for one SCRAM mechanism. Derived keys are cached, because they take milliseconds."""
+    """The delegation token credentials for one SCRAM mechanism. Keys are cached, as deriving one takes milliseconds."""
 
     def __init__(self, broker: Broker, mechanism: int) -> None:
         self._broker, self._mechanism = broker, mechanism

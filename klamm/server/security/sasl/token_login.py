@@ -38,9 +38,9 @@ _RENEW_AFTER: Final = 0.8
 
 
 class TokenLogin:
-    """Logs in with an OAuth token. `settings` are Kafka client settings, and `options` those of the login module.
+    """Logs in with an OAuth token. `settings` are Kafka client settings, and `options` the login module's options.
 
-    A node passes a `runtime`, which makes the login cache its token and renew it on a thread. Without one, as in
+    If `runtime` is given, as it is on a node, the token is cached and renewed on a thread. If it is None, as in
     commands, fetching a token blocks.
     """
 
@@ -51,7 +51,7 @@ class TokenLogin:
         properties: Mapping[str, str] | None = None,
         runtime: Runtime | None = None,
     ) -> None:
-        """`properties` are the Java system properties. Raises ConfigError."""
+        """Set up the login. `properties` are the Java system properties. Raises ConfigError."""
         self._settings, self._options, self._runtime = settings, options, runtime
         self._issuer = Issuer(URL, settings[URL], options, properties or {}) if settings.get(URL) else None
         self._token, self._renew_ms = "", 0.0

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _PROTOCOLS, _SUITES = "ssl.enabled.protocols", "ssl.cipher.suites"
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
-"""Java has disabled the older ones."""
+"""The supported TLS versions by their Java names. Older versions are left out, because Java has disabled them."""
 _SUITES_OF_13: Final = ("TLS_AES_", "TLS_CHACHA20_")
 _KEY_BITS_MIN: Final = {"rsa": 1024, "dsa": 1024, "ec": 224}
 _BROKEN_HASHES: Final = ("md2", "md4", "md5")
@@ -43,10 +43,10 @@ class _CheckedSocket(_Checked, ssl.SSLSocket):
 
 
 class JavaContext(ssl.SSLContext):
-    """An SSL context that accepts what Java accepts.
+    """An SSL context that accepts the same handshakes as Java.
 
-    Java allows SHA-1 in certificates. OpenSSL does so only at security level 0, which has no limits at all, so
-    `_Checked` applies Java's limits after the handshake.
+    Java allows SHA-1 in certificates. OpenSSL allows it only at security level 0, which removes all other limits too.
+    So `_Checked` applies Java's limits after the handshake.
     """
 
     sslobject_class, sslsocket_class = _CheckedObject, _CheckedSocket
@@ -77,10 +77,10 @@ class JavaContext(ssl.SSLContext):
             self._offer(":".join(self.suites_of_13))
 
     def _offer(self, suites_of_13: str) -> None:
-        """Set the TLS 1.3 cipher suites. Before Python 3.15 there is no method for that, so this calls OpenSSL
-        directly.
+        """Set the TLS 1.3 cipher suites.
 
-        Where that is not possible, all suites are offered, and a handshake that picks an unlisted one is rejected.
+        Before Python 3.15 there is no method for that, so this calls OpenSSL directly. If it cannot, all suites
+        are offered, and a handshake that picks an unlisted suite is rejected.
         """
         if hasattr(self, "set_ciphersuites"):
             self.set_ciphersuites(suites_of_13)

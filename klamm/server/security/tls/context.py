@@ -131,7 +131,7 @@ class CurrentTls:
         return self._stores
 
     def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
-        """Return the current settings with the store settings replaced by the listener's in `texts`."""
+        """Return the current settings, but with the key store and trust store that `texts` sets for this listener."""
         assert self._following is not None
         old = self._following[1]
         new = old._replace(texts=texts)

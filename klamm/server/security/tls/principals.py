@@ -100,8 +100,9 @@ def _header_bytes(element: bytes) -> int:
 
 
 def principal_of(certificate: bytes, rules: Sequence[MappingRule]) -> str | None:
-    """Return the principal for a DER certificate, or None if no rule matches, in which case Kafka rejects
-    the client.
+    """Return the principal for a DER certificate.
+
+    Return None if no rule matches. Kafka rejects such a client.
     """
     from cryptography import x509
 

@@ -187,9 +187,10 @@ def _safes(data: bytes) -> list[Any]:
 
 
 def _trusted_of_pkcs12(data: bytes, password: str | None) -> list[bytes]:
-    """Return the trusted certificates.
+    """Return the trusted certificates of a PKCS #12 store.
 
-    As in Java, only marked ones count, and without a password only unencrypted ones.
+    As in Java, only certificates that are marked as trusted count. If `password` is None, encrypted certificates are
+    skipped.
     """
     from asn1crypto.pkcs12 import SafeContents
 
