@@ -56,6 +56,8 @@ def extract(commit: str, folder: Path) -> None:
             source = with_current_imports(path.read_text("utf-8"))
             path.write_text(source, "utf-8")
             helpers = re.findall(r"^ *(?:from|import) (tests[.\w]*)", source, re.MULTILINE)
+            for package, names in re.findall(r"^ *from (tests[.\w]*) import ([\w, ]+)", source, re.MULTILINE):
+                helpers += [f"{package}.{name}" for name in re.findall(r"\w+", names)]
             pending += [folder / f"{name.replace('.', '/')}.py" for name in helpers]
 
 
@@ -82,7 +84,10 @@ def with_current_imports(source: str) -> str:
             or node.module.split(".")[0] not in ("klamm", "compat")
         ):
             continue
-        if _PUBLIC.fullmatch(node.module) or all(_exists(node.module, each.name) for each in node.names):
+        has_renamed = any(f"{node.module}.{each.name}" in _RENAMED for each in node.names)
+        if (_PUBLIC.fullmatch(node.module) and not has_renamed) or all(
+            _exists(node.module, each.name) for each in node.names
+        ):
             continue
         statements = "; ".join(_import_of(node.module, each) for each in node.names)
         last = node.end_lineno or node.lineno
