@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 from urllib.request import Request, urlopen
 
@@ -329,6 +330,22 @@ def test_a_member_that_is_reconnecting_is_waited_for():
         with pytest.raises(ControlError, match=f"member {former.id} .* has not joined again"):
             cluster.reset(timeout=0.5)
         produce(cluster, "t", b"clients are not held after a failed reset")
+
+
+def test_a_member_that_has_rejoined_gets_time_for_its_assignment():
+    """kafkajs keeps fetching its old partitions between its JoinGroup and its SyncGroup."""
+    with Cluster(config=CONFIG) as cluster, world_of(cluster) as world, ThreadPoolExecutor(1) as pool:
+        world.create_topic()
+        (member,) = join(world, "classic", 1)
+        resetting = pool.submit(cluster.reset, timeout=60)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        member.id = ""
+        member.begin_join()
+        member.end_join()
+        with pytest.raises(TimeoutError):
+            resetting.result(0.5)
+        assert member.sync() == "NONE"
+        assert resetting.result(30)["deleted"]["groups"] == [world.name]
 
 
 def test_a_member_whose_process_has_ended_is_not_waited_for():

@@ -27,7 +27,8 @@ def test_each_reads_exactly_the_records_of_the_next_test(brokers, has_groups):
         applications = Applications(stack, cluster)
         for number in range(ROUNDS + 1):
             applications.test(number)
-            assert cluster.advance("1h")["kept_members"] == len(NAMES) or applications.failures
+            # After a coordinator change, kafkajs can join twice, and so leave a second member on its connection.
+            assert cluster.advance("1h")["kept_members"] - len(NAMES) in (0, int(brokers > 1)) or applications.failures
             if has_groups and not number:
                 for name in NAMES:
                     cluster.wait(group=name, lag=0)

@@ -18,7 +18,7 @@ from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
-from klamm.control.member_tracker import MemberTracker
+from klamm.control.member_tracker import SILENCE_MS, MemberTracker
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
 from klamm.control.rollback.deletion_report import report_deletion
@@ -56,10 +56,36 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
         await hold_requests(call, held_for_members(seed))
         held_ms = cluster.clock.monotonic_ms() - held_since_ms
         await call.retry(lambda: call.run_on_brokers(_check_aware, held_ms))
+        await _await_assignments(call)
         await create_seed(Seed(records=seed.records), call)
         await call.retry(lambda: call.run_on_brokers(_finish))
     await call.wait_for_metadata()
     return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=deleted_groups)
+
+
+async def _await_assignments(call: ControlCall) -> None:
+    """Give the members that have rejoined a few seconds to complete their rebalance.
+
+    kafkajs cannot compute an assignment while its topic is missing. It keeps fetching its old partitions until it gives
+    up, so it would read the first records of a recreated topic twice.
+    """
+    clock = call.cluster.clock
+    deadline_ms = clock.monotonic_ms() + min(SILENCE_MS, 250 * call.timeout_s)
+
+    async def attempt() -> None:
+        if clock.monotonic_ms() < deadline_ms and any(await call.run_on_brokers(_has_unassigned_group)):
+            raise NotYet("a member that has rejoined its group has no assignment yet")
+
+    await call.retry(attempt)
+
+
+def _has_unassigned_group(context: NodeContext) -> bool:
+    coordinator = context.broker.groups
+    return any(
+        shard.groups[group_id].state_name == "CompletingRebalance"
+        for shard in coordinator.runtime.shards
+        for group_id in shard.dissolved & shard.groups.keys()
+    )
 
 
 def held_for_members(seed: Seed) -> list[int]:
