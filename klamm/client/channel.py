@@ -383,7 +383,7 @@ class _Connection(asyncio.BufferedProtocol):
         sent.reply.resolve(response)
 
     def _check_at(self, deadline_ms: float) -> None:
-        """Schedule the timeout check for `deadline_ms`. A later request can have an earlier deadline."""
+        """Move the timeout check to `deadline_ms`, because a new request can have an earlier deadline."""
         if self._timer is not None:
             self._timer.cancel()
         self._check_ms = deadline_ms

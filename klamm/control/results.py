@@ -87,7 +87,7 @@ class RecordCount(TypedDict):
 class RuleState(TypedDict):
     """A fault rule and how often it was applied.
 
-    A reset restarts the rules that were given at startup, and moves their `hits` to `hits_before_reset`. `saw`
+    A reset re-arms the rules that were given at startup, and moves their `hits` to `hits_before_reset`. `saw`
     describes requests that the rule did not match.
     """
 

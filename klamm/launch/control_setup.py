@@ -66,7 +66,7 @@ async def start_observing(cluster: ControlledCluster) -> None:
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:
-    """Change the nodes' plans so that a restarted broker waits for the current fault rules.
+    """Change the nodes' plans so that a restarted broker waits until the controls send it the current fault rules.
 
     Without this, it would use the rules from the cluster's startup.
     """

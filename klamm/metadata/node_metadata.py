@@ -370,7 +370,9 @@ class MetadataNode:
         return self.log.raft.kraft_version
 
     def submit(self, request: Message, is_direct: bool = False) -> Message | Reply[Message]:
-        """Handle a controller request. Raises KafkaError if the whole request fails, or with NOT_CONTROLLER.
+        """Handle a controller request.
+
+        Raises KafkaError if the whole request fails, for example NOT_CONTROLLER if this node is not the active one.
 
         `is_direct` means that a client sent the request straight to the controller listener.
         """

@@ -81,7 +81,7 @@ class Automaton:
     def _advance(self, states: frozenset[int], before: str, char: str) -> Work[frozenset[int]]:
         """Return the NFA states reached by consuming `char`.
 
-        At the end of the name, the result is either just the final state or empty.
+        If `char` marks the end of the input, the result is either just the final state or empty.
         """
         was_word, is_word = before == "w", char in WORD
         holds = {

@@ -29,9 +29,9 @@ time_ns: Callable[[], int] = _time.time_ns
 
 
 def bypass_python() -> None:
-    """Make `time_ns` call the C library directly from now on, which takes a microsecond.
+    """Make `time_ns` call the C library directly from now on. Each call then takes about a microsecond.
 
-    This is needed with time-machine, which patches the C function behind `time_ns` in all instances of the module.
+    This is needed with time-machine, which patches the C function behind `time_ns` in every copy of the `time` module.
     """
     global time_ns
     import ctypes

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 class Fault:
     """A fault rule that `Cluster.fault` has added.
 
-    Used with `with` or `async with`, the rule is removed at the end of the block. If it was never applied, that raises
-    AssertionError, unless the rule is `optional` or the block itself has raised. The pytest plugin makes the same check
-    for rules that are used without a block.
+    Used with `with` or `async with`, the rule is removed at the end of the block. If it was never applied, leaving the
+    block raises AssertionError, unless the rule is `optional` or the block itself has raised. The pytest plugin makes
+    the same check for rules that are used without a block.
 
     Example:
         ```python

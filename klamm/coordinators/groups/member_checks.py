@@ -10,7 +10,7 @@ from klamm.kproto.errors import KafkaError
 JOINS: Final = 0
 LEAVES: Final = -1
 STATIC_LEAVE: Final = -2
-"""The member epochs with which a heartbeat joins or leaves a group.
+"""The member epoch in the heartbeat with which a static member leaves its group.
 
 A static member that leaves with `STATIC_LEAVE` keeps its assignment until its session expires.
 """

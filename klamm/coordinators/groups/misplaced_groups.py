@@ -1,7 +1,7 @@
 """Moves groups to the `__consumer_offsets` partition in which Kafka looks for them.
 
-Earlier klamm versions partitioned group ids with a negative hash differently, so their data directories have these
-groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
+Earlier klamm versions chose a different partition if a group id's hash was negative, so their data directories have
+these groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
 """
 
 from __future__ import annotations

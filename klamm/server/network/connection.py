@@ -43,7 +43,7 @@ MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
 """Bit flags for the reasons why reading is paused."""
 _SHORT_READ_BYTES: Final = 8192
-"""The size up to which a read that the native Produce path serves is not checked against the time budget.
+"""The native Produce path serves a read of up to this many bytes without checking the time budget.
 
 Serving this many bytes takes well under a millisecond.
 """

@@ -81,7 +81,9 @@ def begin(leader_epoch: int, latest_epoch: int, log_end_offset: int, high_waterm
 
 
 class Truncation(NamedTuple):
-    """A truncation offset. `is_complete` is False if the logs may diverge even earlier, which the next fetch shows."""
+    """A truncation offset. If `is_complete` is False, the next fetch must check whether the logs diverge
+    even earlier.
+    """
 
     offset: int
     is_complete: bool

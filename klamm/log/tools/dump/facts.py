@@ -58,7 +58,10 @@ def is_damage(fact: Fact) -> bool:
 
 
 def is_odd_control(fact: Fact) -> bool:
-    """Return whether a fact is an unreadable control record. Undecodable data records are not damage."""
+    """Return whether a fact is an unreadable control record.
+
+    That counts as damage, unlike an unreadable data record.
+    """
     return fact["fact"] == "record" and "error" in fact and "key" not in fact
 
 

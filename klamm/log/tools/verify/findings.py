@@ -46,7 +46,7 @@ class WrongEpoch(NamedTuple):
 
 
 class Damage(NamedTuple):
-    """A byte range [position, end) of a segment without valid batches.
+    """A byte range [position, end) in a segment file. The range contains no valid batch.
 
     `offset` is the lowest offset that the range can hold. `is_tail` is True if nothing readable follows in the file.
     """

@@ -27,7 +27,7 @@ _EPOCHS_REBUILT: Final = "Kafka takes the log directory offline; klamm rebuilds 
 
 @dataclass(frozen=True)
 class PartitionSettings:
-    """What is known about the partition from other files."""
+    """What the check of a partition takes from its options and from the log directory's checkpoint files."""
 
     is_clean: bool = False
     """Whether the last shutdown was clean."""

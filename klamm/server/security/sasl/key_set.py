@@ -1,4 +1,7 @@
-"""Reads a token issuer's key set (JWKS, RFC 7517) and verifies signatures. Keys are selected as by Kafka's jose4j."""
+"""Reads a token issuer's key set (JWKS, RFC 7517) and verifies signatures.
+
+It selects keys in the same way as jose4j, which Kafka uses.
+"""
 
 from __future__ import annotations
 
