@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
+import sys
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial, wraps
 from typing import Any, Final
@@ -25,6 +28,11 @@ class AsyncControls:
             setattr(self, name, _as_coroutine(getattr(cluster, name)))
         add_rule = self.fault
         self.fault = wraps(add_rule)(lambda *positional, **named: PendingFault(add_rule(*positional, **named)))
+        # Marked as a coroutine function, so that `mock.create_autospec` makes it awaitable.
+        if sys.version_info >= (3, 12):
+            inspect.markcoroutinefunction(self.fault)
+        else:
+            self.fault._is_coroutine = asyncio.coroutines._is_coroutine
 
 
 class PendingFault(Coroutine[Any, Any, Fault]):

@@ -42,6 +42,8 @@ R = TypeVar("R")
 _SETTLE_PARTITION_S: Final = 0.05
 """The extra time allowed for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
+_REQUEST_MIN_S: Final = 0.5
+"""The minimum timeout of a request, so that a healthy broker can respond even if the caller's timeout is 0."""
 _CLIENT_ID: Final = "klamm-node-test"
 """The client id of `Cluster`'s own requests. It marks a request as a node's own, so no fault rule applies."""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
@@ -116,7 +118,7 @@ class ClusterNode:
     def is_running(self) -> bool:
         return self._node.is_running
 
-    def _connect(self) -> Client:
+    def _connect(self, timeout_s: float = TIMEOUT_S) -> Client:
         """Return a super user client for this node. Raises ClusterError if another cluster answers at its address."""
         from klamm.client.blocking import Client
         from klamm.server.security.node_secret import node_login, secret_from
@@ -125,7 +127,9 @@ class ClusterNode:
         login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
         with contextlib.ExitStack() as on_error:
             address = plan.address_for_nodes or serving.address
-            client = on_error.enter_context(Client([address], real_time, client_id=_CLIENT_ID, login=login))
+            client = on_error.enter_context(
+                Client([address], real_time, timeout_s=timeout_s, client_id=_CLIENT_ID, login=login)
+            )
             if (other := client.metadata().cluster_id) != serving.cluster_id:
                 raise ClusterError(f"{serving.address} belongs to another cluster, {other}; it was not changed")
             on_error.pop_all()
@@ -509,14 +513,23 @@ class Cluster(Controls[Fault]):
         timeout_s = TIMEOUT_S + _SETTLE_PARTITION_S * partitions if given["timeout"] is None else given["timeout"]
         if self._kafka is not None and os.getpid() == self._owner:
             # Only the control can tell the test's own topic from one that a client has auto-created.
-            with contextlib.suppress(ControlError):  # the request below raises Kafka's error
+            try:
                 self.control("create_topic", topic=name, **given)
+            except ControlError as refusal:  # the request below raises Kafka's error
+                if refusal.status == TIMED_OUT and given["timeout"] is not None:
+                    raise
+            else:
                 self._await_topic(name, is_applied, timeout_s)
                 return
+        request_s = TIMEOUT_S if given["timeout"] is None else max(timeout_s, _REQUEST_MIN_S)
+        began = real_time.monotonic()
         try:
-            with self._client() as client:
+            with self._client(request_s) as client:
                 client.run(creation)
         except KafkaError as error:
+            if given["timeout"] is not None and real_time.monotonic() - began >= request_s:
+                message = f"create_topic timed out after {timeout_s:g} s: {error}"
+                raise ControlTimeoutError(TIMED_OUT, message) from None
             if error.code != errors.TOPIC_ALREADY_EXISTS or os.getpid() != self._owner:
                 raise
             try:  # a client may have auto-created it after a reset
@@ -580,10 +593,10 @@ class Cluster(Controls[Fault]):
                     )
                 raise
 
-    def _client(self) -> Client:
+    def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
         for node in self._brokers:
             if node.is_running:
-                return node._connect()
+                return node._connect(timeout_s)
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
     def _await_topic(self, name: str, is_applied: Callable[[Client, int], bool], timeout_s: float) -> None:

@@ -7,6 +7,7 @@ import pickle
 import textwrap
 from datetime import timedelta
 from typing import get_args
+from unittest import mock
 
 import pytest
 
@@ -64,6 +65,19 @@ async def test_create_topic_takes_the_arguments_of_the_control(cluster):
     assert await cluster.aio.topics() == ["a", "b", "c", "t"]
     with pytest.raises(ControlError, match="timeout must be seconds"):
         cluster.create_topic("d", timeout="soon")
+
+
+def test_the_timeout_of_create_topic_limits_its_request():
+    with Cluster(brokers=1, controllers=1) as cluster:
+        cluster.nodes[101].kill()
+        with pytest.raises(ControlTimeoutError, match="create_topic timed out after 1 s"):
+            cluster.create_topic("x", timeout=1)
+
+
+async def test_a_mock_of_aio_fault_is_awaitable(cluster):
+    mocked = mock.create_autospec(cluster.aio)
+    await mocked.fault("count")
+    mocked.fault.assert_awaited_once()
 
 
 def test_node_is_a_method(cluster):
