@@ -132,7 +132,7 @@ class SimNode:
 
     def start(self, auto_join: bool = False) -> None:
         history = QuorumHistory(self.static_voters)
-        latest = max(self.snapshots, key=lambda snapshot: snapshot.new_call, default=None)
+        latest = max(self.snapshots, key=lambda snapshot: snapshot.order, default=None)
         if latest is not None:
             self._begin_at_snapshot(latest)
             snapshot = self.snapshots[latest]
@@ -185,9 +185,9 @@ class SimNode:
         """A log that ends before the newest snapshot is dropped, as at the start of a node."""
         end = OffsetAndEpoch(self.log_end, self.log[-1].epoch if self.log else -1)
         is_gap = bool(self.log) and self.log[0].base_offset > self.log_start
-        if latest != BOOTSTRAP_SNAPSHOT_ID and (latest.new_call > end.new_call or is_gap):
+        if latest != BOOTSTRAP_SNAPSHOT_ID and (latest.order > end.order or is_gap):
             self.log, self.durable, self.log_start = [], [], latest.offset
-            self.snapshots = {key: value for key, value in self.snapshots.items() if key.new_call >= latest.new_call}
+            self.snapshots = {key: value for key, value in self.snapshots.items() if key.order >= latest.order}
 
     # -- the step --
 
@@ -339,8 +339,8 @@ class SimNode:
             return
         batch = world.random.choice(batches[-3:])
         snapshot_id = OffsetAndEpoch(batch.next_offset, batch.epoch)
-        latest = max(self.snapshots, key=lambda snapshot: snapshot.new_call, default=None)
-        if latest is not None and snapshot_id.new_call <= latest.new_call:
+        latest = max(self.snapshots, key=lambda snapshot: snapshot.order, default=None)
+        if latest is not None and snapshot_id.order <= latest.order:
             return
         self.snapshots[snapshot_id] = SimSnapshot(*raft.history.at(snapshot_id.offset))
         self.step(SnapshotTaken(snapshot_id, SNAPSHOT_BYTES))
