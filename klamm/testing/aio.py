@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
-import sys
 from collections.abc import Callable, Coroutine, Generator
-from functools import partial, wraps
+from functools import partial, update_wrapper, wraps
 from typing import Any, Final
 
 from klamm.control.declarations import CONTROLS
@@ -26,13 +23,19 @@ class AsyncControls:
     def __init__(self, cluster: Any) -> None:
         for name in METHODS:
             setattr(self, name, _as_coroutine(getattr(cluster, name)))
-        add_rule = self.fault
-        self.fault = wraps(add_rule)(lambda *positional, **named: PendingFault(add_rule(*positional, **named)))
-        # Marked as a coroutine function, so that `mock.create_autospec` makes it awaitable.
-        if sys.version_info >= (3, 12):
-            inspect.markcoroutinefunction(self.fault)
-        else:
-            self.fault._is_coroutine = asyncio.coroutines._is_coroutine
+        self.fault = _AddFault(self.fault)
+
+
+class _AddFault:
+    """`aio.fault` returns a `PendingFault`, but `inspect` and `mock` see a coroutine function."""
+
+    def __init__(self, add_rule: Any) -> None:
+        update_wrapper(self, add_rule)
+        self._add_rule = add_rule
+        self.__code__, self.__defaults__, self.__kwdefaults__ = add_rule.__code__, None, None
+
+    def __call__(self, *positional: Any, **named: Any) -> PendingFault:
+        return PendingFault(self._add_rule(*positional, **named))
 
 
 class PendingFault(Coroutine[Any, Any, Fault]):

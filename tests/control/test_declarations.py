@@ -75,6 +75,7 @@ def test_the_timeout_of_create_topic_limits_its_request():
 
 
 async def test_a_mock_of_aio_fault_is_awaitable(cluster):
+    assert inspect.iscoroutinefunction(cluster.aio.fault)
     mocked = mock.create_autospec(cluster.aio)
     await mocked.fault("count")
     mocked.fault.assert_awaited_once()
