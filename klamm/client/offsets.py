@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, Literal
 
 from klamm.client.operation import TIMEOUT_MS, Operation
-from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, checked, send_to_leaders
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, checked, send_to_leaders
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
@@ -50,7 +50,7 @@ def list_offsets(
     - With `is_replicated=False`, offsets above the high watermark count too.
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
-    plan = ForLeaders(
+    plan = LeaderRequest(
         lambda partition: topic.ListOffsetsPartition(
             partition_index=partition[1], timestamp=timestamp if isinstance(timestamp, int) else timestamp[partition]
         ),

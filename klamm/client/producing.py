@@ -9,7 +9,14 @@ from typing import Any, Final
 
 from klamm.client.murmur2 import murmur2
 from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
-from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, ForLeaders, find_topic, send_to_leaders
+from klamm.client.routing import (
+    COORDINATOR_MOVED,
+    LEADER_MOVED,
+    NO_RESPONSE,
+    LeaderRequest,
+    find_topic,
+    send_to_leaders,
+)
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
@@ -185,7 +192,7 @@ class Producer:
             encoded[partition] = encode() if batch.size <= _BATCH_BYTES else (yield Offload(encode))
             yield
         topic = ProduceRequest.TopicProduceData
-        plan = ForLeaders(
+        plan = LeaderRequest(
             lambda partition: topic.PartitionProduceData(index=partition[1], records=encoded[partition]),
             lambda rows: ProduceRequest(
                 acks=self._acks,

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from klamm.client.offsets import EARLIEST, list_offsets
 from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
-from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, is_retried, send_once, send_to_leaders
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
 from klamm.kproto.compression import DecompressedTooLarge
 from klamm.kproto.errors import KafkaError
@@ -110,9 +110,9 @@ def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Oper
     return Fetched()
 
 
-def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> ForLeaders:
+def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> LeaderRequest:
     topic = FetchRequest.FetchTopic
-    return ForLeaders(
+    return LeaderRequest(
         lambda partition: topic.FetchPartition(
             partition=partition[1], fetch_offset=offsets[partition], partition_max_bytes=max_bytes
         ),

@@ -66,7 +66,7 @@ class NoSuchPartition(KafkaError):
         super().__init__(errors.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic} {reason}")
 
 
-class ForLeaders(NamedTuple):
+class LeaderRequest(NamedTuple):
     """Describes how to split a request by partition leader.
 
     - `row` builds the request entry of one partition.
@@ -81,7 +81,7 @@ class ForLeaders(NamedTuple):
 
 
 def send_to_leaders(
-    partitions: Collection[TopicPartition], plan: ForLeaders, retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
+    partitions: Collection[TopicPartition], plan: LeaderRequest, retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
 ) -> Operation[dict[TopicPartition, Any]]:
     """Send a request to the partitions' leaders, and return each partition's response entry or KafkaError.
 
@@ -101,7 +101,7 @@ def is_retried(result: Any, retried: Collection[int]) -> bool:
     return isinstance(result, KafkaError) and result.code in retried and not isinstance(result, NoSuchPartition)
 
 
-def send_once(partitions: Collection[TopicPartition], plan: ForLeaders) -> Operation[dict[TopicPartition, Any]]:
+def send_once(partitions: Collection[TopicPartition], plan: LeaderRequest) -> Operation[dict[TopicPartition, Any]]:
     """Make one attempt of `send_to_leaders`, sending to all leaders concurrently."""
     topics = yield FindLeaders(list(dict.fromkeys(name for name, _ in partitions)))
     results: dict[TopicPartition, Any] = {}

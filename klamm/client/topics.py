@@ -11,7 +11,7 @@ from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, FindLeaders,
 from klamm.client.routing import (
     LEADER_MOVED,
     NO_RESPONSE,
-    ForLeaders,
+    LeaderRequest,
     NoSuchPartition,
     checked,
     partitions_of,
@@ -253,7 +253,7 @@ def delete_records(
 ) -> Operation[dict[TopicPartition, int]]:
     """Delete the records before the given offset in each partition, and return the new log start offsets."""
     topic = DeleteRecordsRequest.DeleteRecordsTopic
-    plan = ForLeaders(
+    plan = LeaderRequest(
         lambda partition: topic.DeleteRecordsPartition(partition_index=partition[1], offset=offsets[partition]),
         lambda rows: DeleteRecordsRequest(
             topics=[topic(name=name, partitions=rows[name]) for name in rows], timeout_ms=TIMEOUT_MS

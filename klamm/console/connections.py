@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.console.request_observer import RequestObserver
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
     from klamm.server.network.connection import Connection
 
 Json = dict[str, Any]
@@ -115,7 +115,9 @@ class Connections:
 
     # -- reasons
 
-    def _reason(self, api_key: int, known: Call | None, connection: Connection, groups: list[WaitingGroup]) -> str:
+    def _reason(
+        self, api_key: int, known: RequestCall | None, connection: Connection, groups: list[WaitingGroup]
+    ) -> str:
         """Describe what a pending request is waiting for. Returns "" if the reason is unknown."""
         if api_key in (apis.JOIN_GROUP, apis.SYNC_GROUP):
             return _group_reason(api_key, connection, groups)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from klamm.http.cors import HOST_HINT, Sites, is_loopback, name_of
+from klamm.http.cors import HOST_HINT, OriginPolicy, is_loopback, name_of
 from klamm.http.message import Response
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class Guard:
     the console itself or one of `sites`.
     """
 
-    def __init__(self, sites: Sites, *, is_remote: bool, machine: str = "") -> None:
+    def __init__(self, sites: OriginPolicy, *, is_remote: bool, machine: str = "") -> None:
         """Create the guard.
 
         If `is_remote` is set, requests from other machines are served too. Their Host header may be `machine`, which is

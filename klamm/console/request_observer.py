@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
     from klamm.server.network.connection import Connection
 
 _SOURCES_MAX: Final = 5000
@@ -30,7 +30,7 @@ class RequestObserver:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._watching = 0
-        self._waiting: dict[Connection | None, list[Call]] = {}
+        self._waiting: dict[Connection | None, list[RequestCall]] = {}
         self._sources: dict[tuple[str, int, int], str] = {}
         """(topic, partition, base offset) -> the client that has appended the batch."""
         self._order: deque[tuple[str, int, int]] = deque()
@@ -52,7 +52,7 @@ class RequestObserver:
         """Return the client id that produced a batch, or None if it is unknown."""
         return self._sources.get((topic, index, base_offset))
 
-    def waiting(self, connection: Connection) -> list[Call]:
+    def waiting(self, connection: Connection) -> list[RequestCall]:
         """Return a connection's pending requests, oldest first.
 
         Requests that arrived before observing began are not included.
@@ -67,11 +67,11 @@ class RequestObserver:
             self._turn_ms, self._produces = now_ms, 0
         return self._produces < _PRODUCES_PER_TURN
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         self._produces += call.context.api_key == apis.PRODUCE
         self._waiting.setdefault(call.connection, []).append(call)
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         pending = self._waiting.get(call.connection, [])
         if call not in pending:  # the page was closed meanwhile
             return

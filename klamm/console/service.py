@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.console.guard import Guard, for_registry
 from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
-from klamm.http.cors import Sites, is_loopback
+from klamm.http.cors import OriginPolicy, is_loopback
 from klamm.http.message import pipeline
 from klamm.kproto.uuids import uuid_text
 from klamm.server.http_services import HttpService
@@ -55,7 +55,7 @@ class ConsoleService(HttpService):
         registry: HttpService | None = None,
         others: Mapping[int, Address] | None = None,
         *,
-        sites: Sites,
+        sites: OriginPolicy,
         is_remote: bool = False,
         password: str = "",
         asks_users: bool = False,

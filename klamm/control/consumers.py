@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
 
 NOTED_APIS: Final = frozenset(
     {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
@@ -91,10 +91,10 @@ class ConsumerObserver:
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in NOTED_APIS
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         pass
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         if call.request is not None and response is not None and call.connection is not None:
             self.notes.note(call.connection.id, call.context.api_key, call.request, response)
 

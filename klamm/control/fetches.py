@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
     from klamm.server.network.connection import Connection
 
 
@@ -32,7 +32,7 @@ class FetchTracker:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.waits: set[int] = set()
-        self._pending: dict[Call, int] = {}
+        self._pending: dict[RequestCall, int] = {}
         """The fetches in progress, with their start times.
 
         The times are from `kafka_clock`, like those of group events.
@@ -43,16 +43,16 @@ class FetchTracker:
     def wants(self, context: RequestContext) -> bool:
         return context.api_key == apis.FETCH and not is_node(context.client_id)
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         self._pending[call] = self._broker.kafka_clock.time_ms()
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         began_ms, topics = self._pending.pop(call), getattr(response, "responses", ())
         has_failed = getattr(response, "error_code", 0) or any(row.error_code for t in topics for row in t.partitions)
         # After an error, such as an offset out of range, the consumer may choose another position.
         self._note(call, -1 if has_failed else began_ms)
 
-    def _note(self, call: Call, began_ms: int) -> None:
+    def _note(self, call: RequestCall, began_ms: int) -> None:
         request: Any = call.request
         if request is None or call.connection is None or not self.waits:
             return

@@ -16,14 +16,14 @@ from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.coordinators.groups.group_shard import GroupShard
-    from klamm.coordinators.runtime.coordinator_runtime import Active
+    from klamm.coordinators.runtime.coordinator_runtime import ActiveShard
     from klamm.runtime.steps import Work
 
 
 class _Shard:
     """A snapshot of the members and timers of one group coordinator shard."""
 
-    def __init__(self, context: NodeContext, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
+    def __init__(self, context: NodeContext, active: ActiveShard[GroupShard], waiting: set[MemberKey]) -> None:
         self._tracker, self._waiting = context.singleton(MemberTracker), waiting
         self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
         self.timers = active.driver.timers

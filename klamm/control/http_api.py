@@ -19,7 +19,7 @@ from klamm.control.dispatch import describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import per_engine
 from klamm.control.results import Record
-from klamm.http.cors import Sites
+from klamm.http.cors import OriginPolicy
 from klamm.http.message import Handler, Request, Response, pipeline
 from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
@@ -30,7 +30,7 @@ from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import authorizer_settings
 from klamm.server.config.listener_settings import ListenerSettings
 from klamm.server.config.sources.client_listener import advertised_host
-from klamm.server.http_services import HttpService, asks_users, http_listener
+from klamm.server.http_services import HttpService, http_listener, requires_authentication
 from klamm.server.security.permissions import authorizer_of
 from klamm.system.tcp import LOOPBACK_HOSTS
 from klamm.system.text_files import decode_text
@@ -71,7 +71,7 @@ class ControlPort:
     ) -> None:
         self._cluster, self._tls = cluster, None if secret else _tls_of(config, cluster.clock)
         self._prefix = secret and f"/{secret}"
-        handler = pipeline([_refuse_pages, Sites(hosts=hosts)], self._respond)
+        handler = pipeline([_refuse_pages, OriginPolicy(hosts=hosts)], self._respond)
         self._server = HttpServer(network, cluster.clock, handler, tls=self._tls)
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
@@ -202,7 +202,7 @@ def _is_protected(config: BrokerConfig) -> bool:
     """
     rules = authorizer_settings(config.static)
     refuses_anonymous = rules is not None and ANONYMOUS not in rules.super_users and not rules.allows_without_rules
-    return refuses_anonymous or asks_users(config, http_listener(config))
+    return refuses_anonymous or requires_authentication(config, http_listener(config))
 
 
 def _tls_of(config: BrokerConfig, clock: Clock) -> TlsContext | None:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
     from klamm.server.network.connection import Connection
 
 MemberKey = tuple[str, str]
@@ -56,7 +56,7 @@ class MemberTracker:
         """
         self._refused: dict[MemberKey, str | None] = {}
         """The expelled members that have received an error but have not rejoined, with their client ids."""
-        self._pending: dict[Connection, Call] = {}
+        self._pending: dict[Connection, RequestCall] = {}
 
     def is_connected(self, member: MemberKey) -> bool | None:
         """Return whether the member's last connection is open, or None if this broker has not heard from the member."""
@@ -145,11 +145,11 @@ class MemberTracker:
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in MEMBER_APIS
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         if call.connection is not None:
             self._pending[call.connection] = call  # the member is not known before the request is decoded
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         if call.connection is not None:
             self._pending.pop(call.connection, None)
         request: Any = call.request

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 from klamm.faults import rules
 from klamm.faults.item_errors import SENT_WITHOUT_ITEMS, ItemErrors, failing_items
 from klamm.faults.items import Item, items_of
-from klamm.faults.sessions import Sessions
+from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
 from klamm.kproto.errors import name_of
 from klamm.tuples import NamedTuple
@@ -87,10 +87,14 @@ class RuleSet:
     """An ordered list of fault rules."""
 
     def __init__(
-        self, initial_rules: Sequence[Rule], entropy: Entropy, names: TopicLookup, sessions: Sessions | None = None
+        self,
+        initial_rules: Sequence[Rule],
+        entropy: Entropy,
+        names: TopicLookup,
+        sessions: FetchSessionTracker | None = None,
     ) -> None:
         self._entropy, self._names = entropy, names
-        self.sessions = sessions or Sessions()
+        self.sessions = sessions or FetchSessionTracker()
         self.replace(initial_rules)
 
     def replace(self, new_rules: Sequence[Rule]) -> None:

@@ -17,7 +17,7 @@ Key = tuple[str | bytes, int]
 """A topic name or topic id, and a partition index."""
 
 
-class Sessions:
+class FetchSessionTracker:
     """The partitions of each fetch session.
 
     A broker passes `known`, which returns the partitions of a request's session. The proxy has no such callback, and

@@ -30,7 +30,7 @@ _PREFLIGHT: Final = (
 _EXPOSED: Final = ("Access-Control-Expose-Headers", "Allow, Content-Disposition, WWW-Authenticate")
 
 
-class Sites:
+class OriginPolicy:
     """HTTP middleware that enforces --http-origin and --http-host. Raises ValueError if a value is invalid.
 
     Any web page can make a browser send requests. The page's site then appears in `Origin`, or in `Host` if the site's

@@ -410,12 +410,16 @@ class KafkaError(Exception):
         return self.message
 
 
-class Unexplained(KafkaError):
+class CodeOnlyError(KafkaError):
     """An error for which Kafka sends only the code."""
 
     @property
     def sent(self) -> None:
         return None
+
+
+Unexplained = CodeOnlyError
+"""The former name of `CodeOnlyError`."""
 
 
 class ProtocolError(Exception):

@@ -164,7 +164,9 @@ def validate_produced(batch: Batch) -> None:
         raise InvalidRecord(f"invalid base sequence {batch.base_sequence} of producer {batch.producer_id}")
 
 
-def place(buffer: bytearray | memoryview, base_offset: int, partition_leader_epoch: int, at: int = 0) -> None:
+def set_offset_and_epoch(
+    buffer: bytearray | memoryview, base_offset: int, partition_leader_epoch: int, at: int = 0
+) -> None:
     """Set the base offset and leader epoch of the batch at `at`. The CRC does not cover them."""
     _INT64.pack_into(buffer, at, base_offset)
     _INT32.pack_into(buffer, at + PARTITION_LEADER_EPOCH_AT, partition_leader_epoch)

@@ -16,7 +16,7 @@ from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.http.cors import Sites
+    from klamm.http.cors import OriginPolicy
     from klamm.launch.plan import NodePlan
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
@@ -40,7 +40,7 @@ class ServiceContext(NamedTuple):
     consoles: Mapping[int, Address]
     is_console_remote: bool
     access: HttpAccess | None
-    sites: Sites
+    sites: OriginPolicy
     environ: Mapping[str, str]
 
     @property
@@ -118,12 +118,12 @@ class HttpServices:
         self.running: dict[str, HttpService] = {}
 
     def new(self, broker: Broker, network: Network) -> list[Service]:
-        from klamm.http.cors import Sites
+        from klamm.http.cors import OriginPolicy
         from klamm.server.http_services import HttpPort
 
         plan, services = self._plan, self.running
         access, to_peers = _protected(broker, network, plan.environ)
-        sites = Sites(plan.http_origins, plan.http_hosts)
+        sites = OriginPolicy(plan.http_origins, plan.http_hosts)
         context = ServiceContext(
             broker, to_peers, {}, self._registries, self._consoles, plan.console_remote, access, sites, plan.environ
         )

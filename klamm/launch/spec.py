@@ -129,9 +129,9 @@ class ClusterSpec(NamedTuple):
         if self.console_remote and self.console is False and self.http is False:
             raise ValueError("--console-remote requires --console or --http")
         if self.http_origins or self.http_hosts:
-            from klamm.http.cors import Sites
+            from klamm.http.cors import OriginPolicy
 
-            Sites(self.http_origins, self.http_hosts)
+            OriginPolicy(self.http_origins, self.http_hosts)
             if not self.services and (self.http_origins or self.control is False):
                 raise ValueError(
                     f"--http-{'origin' if self.http_origins else 'host'} requires --http or another HTTP service"

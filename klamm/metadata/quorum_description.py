@@ -11,7 +11,7 @@ from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, Describ
 from klamm.metadata.controller.topic_names import CLUSTER_METADATA
 from klamm.metadata.raft.core import Raft
 from klamm.metadata.raft.leader import Leader, ReplicaProgress
-from klamm.runtime.steps import Pace, Work, do_at_once
+from klamm.runtime.steps import Pace, Work, run_to_completion
 
 Topic = DescribeQuorumResponse.TopicData
 Partition = Topic.PartitionData
@@ -25,7 +25,7 @@ def describe_quorum(
     As in Kafka, the leader's own entry has the current time as its last fetch time and last caught-up time.
     """
     if not is_for_quorum(request):
-        return do_at_once(describe_unknown(request))
+        return run_to_completion(describe_unknown(request))
     leader = raft.state
     if not isinstance(leader, Leader):
         return _response([(CLUSTER_METADATA, [_error(0, errors.NOT_LEADER_OR_FOLLOWER)])])

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.clock import Timer
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
 
 _PAUSE_MS: Final = 4000.0
 _PER_PERIOD: Final = 100
@@ -104,14 +104,14 @@ class RequestSamples:
     def wants(self, context: RequestContext) -> bool:
         return True
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         self._left -= 1
         if self._left <= 0 and self._timer is None:
             self._broker.observe(self, False)
             self.settle()
             self._timer = self._clock.call_later(_PAUSE_MS, self.begin)
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         names = request_names(call.context.api_key, by_follower=is_follower(call.context.client_id))
         local_ms, remote_ms = call.handled_ms - call.began_ms, self._clock.monotonic_ms() - call.handled_ms
         for name in names:

@@ -246,7 +246,7 @@ def _with_producers(data: Any, producers: dict[int, int], shift: int) -> Any:
                     memoryview(out)[position : position + batch.size_bytes], producers[batch.producer_id]
                 )
             if shift:
-                records.place(out, batch.base_offset + shift, batch.partition_leader_epoch, position)
+                records.set_offset_and_epoch(out, batch.base_offset + shift, batch.partition_leader_epoch, position)
             position += batch.size_bytes
     except ProtocolError:
         return data

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import log_ranges
 from klamm.client.reading import Reader
-from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, send_to_leaders
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, send_to_leaders
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceRequest
@@ -192,9 +192,9 @@ def _has_all(stored: list[Record], own: list[Record]) -> bool:
     return all(contents.get(record.offset) == (record.key, record.value) for record in own)
 
 
-def _produce(batch: memoryview) -> ForLeaders:
+def _produce(batch: memoryview) -> LeaderRequest:
     topic = ProduceRequest.TopicProduceData
-    return ForLeaders(
+    return LeaderRequest(
         lambda _: topic.PartitionProduceData(index=0, records=batch),
         lambda rows: ProduceRequest(
             acks=-1, timeout_ms=_REQUEST_MS, topic_data=[topic(name=SCHEMAS_TOPIC, partition_data=rows[SCHEMAS_TOPIC])]

@@ -265,7 +265,7 @@ def waited(response: R | Reply[R]) -> Work[R]:
     return (yield response) if isinstance(response, Reply) else response
 
 
-def do_at_once(work: Work[R]) -> R:
+def run_to_completion(work: Work[R]) -> R:
     """Execute all steps of work that never waits, and return the result."""
     while True:
         try:

@@ -20,7 +20,7 @@ from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, waited
 from klamm.server.network.broker_channels import with_request_timeout
-from klamm.server.network.call import Call, counted_header
+from klamm.server.network.call import RequestCall, counted_header
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import is_node
 from klamm.server.quotas.connection_quotas import canonical
@@ -194,7 +194,7 @@ class ClusterClient:
         elif broker.brokers.local(destination) is None:  # the other broker applies its own fault rules and observers
             policies = policies._replace(faults=None, observers=())
             handler = partial(self._channel(destination).send, version=None if newest is None else version)
-        serving = Call(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)
+        serving = RequestCall(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)
         pending = self._steps.begin(serving)
         if handler is None and isinstance(pending, Reply):  # the channels have their own timeouts
             pending = with_request_timeout(pending, broker.clock, self._timeout_ms, request)

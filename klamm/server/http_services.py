@@ -19,7 +19,7 @@ from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.http.cors import Sites
+    from klamm.http.cors import OriginPolicy
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-def asks_users(config: BrokerConfig, listener: Endpoint) -> bool:
+def requires_authentication(config: BrokerConfig, listener: Endpoint) -> bool:
     """Return whether a listener requires authentication, by SASL or a client certificate."""
     protocol = listener.security_protocol
     return protocol.startswith("SASL_") or (
@@ -47,7 +47,7 @@ def http_listener(config: BrokerConfig) -> Endpoint:
     simply the first listener.
     """
     listeners = [each for each in config.listeners.broker if not is_for_nodes(config, each.name)]
-    with_users = [each for each in listeners if asks_users(config, each)]
+    with_users = [each for each in listeners if requires_authentication(config, each)]
     encrypted = [each for each in listeners if each.security_protocol == "SSL"]
     return (with_users or encrypted or config.listeners.broker)[0]
 
@@ -102,7 +102,7 @@ class HttpPort(Service):
         network: Network,
         address: Address,
         services: Sequence[HttpService],
-        sites: Sites,
+        sites: OriginPolicy,
         access: HttpAccess | None = None,
     ) -> None:
         """Create the port without opening it. `access` is None if the services need neither TLS nor authentication."""

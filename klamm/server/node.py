@@ -317,7 +317,7 @@ class Node:
                 return None
             return registration.directory(node_id)
 
-        scan = log_dirs.survey(belongs)
+        scan = log_dirs.scan_directories(belongs)
         lost.check(scan)
         self._is_writing = True
         log_dirs.format(self.broker.cluster_id, node_id)

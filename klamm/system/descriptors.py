@@ -39,7 +39,7 @@ def raise_descriptor_limit(up_to: int = USEFUL_MAX) -> None:
             return
 
 
-def is_short(error: BaseException | None) -> bool:
+def is_out_of_descriptors(error: BaseException | None) -> bool:
     """Return whether an error means that the process or the machine is out of file descriptors."""
     return isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
 
@@ -78,7 +78,7 @@ class Descriptors:
         try:
             os.close(os.dup(self._null))
         except OSError as error:
-            while is_short(error) and self._release():
+            while is_out_of_descriptors(error) and self._release():
                 pass
 
     def _fill(self) -> None:
@@ -124,7 +124,7 @@ class Descriptors:
             try:
                 return call()
             except OSError as error:
-                if not is_short(error) or not self._count:
+                if not is_out_of_descriptors(error) or not self._count:
                     raise
                 if self._release():
                     continue

@@ -15,7 +15,7 @@ from klamm.console.records.deserializers import Decoders, ShownRecord
 from klamm.console.records.export import csv_cell, writer
 from klamm.console.records.record_filter import parse_filter
 from klamm.kproto.records import Record
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.schemas.json_text import read_json
 from klamm.schemas.lookup import Schemas
 
@@ -27,7 +27,7 @@ NUMBER = Record(6, 1000, (42).to_bytes(8, "big"), None)
 def matches(text: str, record: Record = RECORD) -> bool:
     test = parse_filter(text)
     assert test is not None
-    return do_at_once(ShownRecord("t", 3, record, Decoders(Schemas(None))).evaluate(test))
+    return run_to_completion(ShownRecord("t", 3, record, Decoders(Schemas(None))).evaluate(test))
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from klamm.console.guard import Guard
-from klamm.http.cors import Sites
+from klamm.http.cors import OriginPolicy
 from klamm.http.message import Request, Response
 from tests.console.running import Console
 
@@ -27,22 +27,22 @@ def status(guard: Guard, peer: str = "127.0.0.1", method: str = "GET", path: str
 
 @pytest.mark.parametrize("host", ["localhost:9", "127.0.0.1:9", "[::1]:9", "10.1.2.3", "app.localhost", "LOCALHOST"])
 def test_known_names(host: str) -> None:
-    assert status(Guard(Sites(), is_remote=False), host=host) == 200
+    assert status(Guard(OriginPolicy(), is_remote=False), host=host) == 200
 
 
 @pytest.mark.parametrize("host", ["", "a.example", "a.example:9", "127.0.0.1.a.example", "localhost.a", "x"])
 def test_other_names_are_refused(host: str) -> None:
-    assert status(Guard(Sites(), is_remote=False), host=host) == 403
+    assert status(Guard(OriginPolicy(), is_remote=False), host=host) == 403
 
 
 def test_other_machines_only_if_allowed() -> None:
     for peer, expected in (("::1", 200), ("127.0.0.9", 200), ("::ffff:127.0.0.1", 200), ("10.0.0.5", 403), ("", 403)):
-        assert status(Guard(Sites(), is_remote=False), peer) == expected
-    assert status(Guard(Sites(), is_remote=True, machine="Desk"), "10.0.0.5", host="desk:9021") == 200
+        assert status(Guard(OriginPolicy(), is_remote=False), peer) == expected
+    assert status(Guard(OriginPolicy(), is_remote=True, machine="Desk"), "10.0.0.5", host="desk:9021") == 200
 
 
 def test_allowed_names_and_origins() -> None:
-    guard = Guard(Sites(["http://localhost:3000"], ["Kafka", "ui.example"]), is_remote=False)
+    guard = Guard(OriginPolicy(["http://localhost:3000"], ["Kafka", "ui.example"]), is_remote=False)
     assert status(guard, host="kafka:8080", origin="http://kafka:8080") == 200
     assert status(guard, origin="https://ui.example", sec_fetch_site="same-origin") == 200
     assert status(guard, origin="http://localhost:3000", sec_fetch_site="same-site") == 200

@@ -21,14 +21,14 @@ from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupRespo
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
-from klamm.kproto.records import batches, iter_records, place
+from klamm.kproto.records import batches, iter_records, set_offset_and_epoch
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.clock import FakeClock
 
 SETTINGS = GroupSettings(initial_rebalance_delay_ms=0)
@@ -57,7 +57,7 @@ class FakePartition:
         self.batches += 1
         first = self.end
         placed = bytearray(batch)
-        place(placed, first, 0)
+        set_offset_and_epoch(placed, first, 0)
         self.data += placed
         self.end = first + next(batches(batch)).count
         if self.commits:
@@ -115,7 +115,7 @@ def subscription(*topics: str) -> bytes:
 def result(answer: Any) -> Any:
     """The response, which must not be pending."""
     if isinstance(answer, Generator):
-        return do_at_once(answer)
+        return run_to_completion(answer)
     return answer.result() if isinstance(answer, Reply) else answer
 
 
@@ -316,7 +316,7 @@ class GroupHarness:
         """The response for one group, as the handler makes it."""
         names = None if request.topics is None else [topic.name for topic in request.topics]
         offsets = result(self.coordinator.offsets(OffsetReader(request.group_id), names, stable))
-        return do_at_once(fetched(request, offsets))
+        return run_to_completion(fetched(request, offsets))
 
     def offsets(self, group: str) -> dict[tuple[str, int], int]:
         """All committed offsets by topic and partition."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, decode_record
-from klamm.coordinators.shares.share_coordinator import Refusal, ShareCoordinator
+from klamm.coordinators.shares.share_coordinator import ShareCoordinator, ShareStateError
 from klamm.coordinators.shares.share_settings import share_settings
-from klamm.coordinators.shares.share_shard import Read
-from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, Progress, SharePartitionKey
+from klamm.coordinators.shares.share_shard import ShareReadResult
+from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, DeliveryProgress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto.formats.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.kproto.formats.share_state_records import ShareSnapshotKey
@@ -85,21 +85,21 @@ class ShareStateHarness:
         self, *changed: tuple[int, int, int, int], start: int = -1, complete: int = -1, leader_epoch: int = 0,
         key: SharePartitionKey = KEY,
     ) -> Any:  # fmt: skip
-        progress = Progress(leader_epoch, start, complete)
+        progress = DeliveryProgress(leader_epoch, start, complete)
         return self.coordinator.write(key, 0, progress, [StateBatch(*batch) for batch in changed])
 
     def write(self, *changed: tuple[int, int, int, int], **options: Any) -> int:
         return _code(result(self.ask_write(*changed, **options)))
 
-    def read(self, leader_epoch: int = 0, key: SharePartitionKey = KEY) -> Read:
+    def read(self, leader_epoch: int = 0, key: SharePartitionKey = KEY) -> ShareReadResult:
         """The state, which must be there."""
         found = result(self.coordinator.read(key, leader_epoch))
-        assert isinstance(found, Read), found
+        assert isinstance(found, ShareReadResult), found
         return found
 
     def batches(self, key: SharePartitionKey = KEY) -> list[tuple[int, ...]]:
         return [tuple(batch) for batch in self.read(key=key).batches]
 
 
-def _code(outcome: Refusal | None) -> int:
+def _code(outcome: ShareStateError | None) -> int:
     return 0 if outcome is None else outcome.code

@@ -8,7 +8,7 @@ from klamm.kproto.formats import group_records, share_group_records, streams_gro
 
 CLASSIC_GROUP = """
 import sys
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.coordinators.group_harness import GroupHarness
 
 harness = GroupHarness()

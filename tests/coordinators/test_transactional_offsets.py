@@ -10,7 +10,7 @@ from klamm.coordinators.runtime.coordinator_record import EndTransaction, Produc
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
 PRODUCER = Producer(5, 0)
@@ -27,7 +27,7 @@ def commit(harness: GroupHarness, offset: int, group: str = "g", version: int = 
     row = OffsetCommitRequest.OffsetCommitRequestTopic
     partitions = [row.OffsetCommitRequestPartition(partition_index=0, committed_offset=offset, committed_metadata="m")]
     request = OffsetCommitRequest(group_id=group, topics=[row(name="t", partitions=partitions)], **fields)
-    prepared = do_at_once(harness.coordinator.prepare_commit(request))
+    prepared = run_to_completion(harness.coordinator.prepare_commit(request))
     answer = harness.coordinator.commit_in_transaction(version, request, prepared, PRODUCER)
     code: int = result(answer).topics[0].partitions[0].error_code
     return code

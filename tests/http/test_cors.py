@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.http.cors import Sites
+from klamm.http.cors import OriginPolicy
 from klamm.http.message import Request, Response
 
 BROWSER = {"user-agent": "Mozilla/5.0"}
@@ -28,12 +28,14 @@ BROWSER = {"user-agent": "Mozilla/5.0"}
     ],
 )
 def test_sites(headers: dict[str, str], peer: str, status: int) -> None:
-    response = Sites()(Request("GET", "/", headers=headers, peer=peer), lambda _: Response(200))
+    response = OriginPolicy()(Request("GET", "/", headers=headers, peer=peer), lambda _: Response(200))
     assert isinstance(response, Response)
     assert response.status == status
 
 
-SITES = Sites(["HTTP://Localhost:3000/", "https://app.example:443", "http://bücher.example"], ["kafka", "UI.example."])
+SITES = OriginPolicy(
+    ["HTTP://Localhost:3000/", "https://app.example:443", "http://bücher.example"], ["kafka", "UI.example."]
+)
 
 
 def respond(method: str = "GET", **headers: str) -> Response:
@@ -83,10 +85,10 @@ def test_an_allowed_host(headers: dict[str, str], status: int) -> None:
 )
 def test_invalid_origins(text: str) -> None:
     with pytest.raises(ValueError, match=r"--http-origin: .* is not valid"):
-        Sites([text])
+        OriginPolicy([text])
 
 
 @pytest.mark.parametrize("text", ["", "*", "*.example", "http://a", "a:80", "a,b", "a..b", "[1]", "a" * 64])
 def test_invalid_hosts(text: str) -> None:
     with pytest.raises(ValueError, match=r"--http-host: .* is not valid"):
-        Sites(hosts=[text])
+        OriginPolicy(hosts=[text])

@@ -19,7 +19,7 @@ from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, Describ
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.schema import Message, RecordBytes
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = sorted(path.name.removesuffix(".jsonl.gz") for path in VECTORS.glob("*.jsonl.gz"))
@@ -33,7 +33,7 @@ def vectors(name: str) -> Iterator[tuple[int, bytes]]:
 
 def written(message: Message, version: int) -> bytes:
     parts: list[RecordBytes] = []
-    do_at_once(encode_in_steps(message, parts, version))
+    run_to_completion(encode_in_steps(message, parts, version))
     return b"".join(parts)
 
 
@@ -42,7 +42,7 @@ def written(message: Message, version: int) -> bytes:
 def test_they_agree_with_the_usual_ones(name: str) -> None:
     cls = message_class(name)
     for version, data in vectors(name):
-        message, end = do_at_once(decode_in_steps(cls, data, 0, version))
+        message, end = run_to_completion(decode_in_steps(cls, data, 0, version))
         assert (message, end) == cls.decode_from(data, 0, version)
         assert written(message, version) == message.encode(version)
         if data:
@@ -51,7 +51,9 @@ def test_they_agree_with_the_usual_ones(name: str) -> None:
 
 def outcome(cls: type[Message], data: bytes, version: int, *, in_steps: bool) -> Any:
     try:
-        return do_at_once(decode_in_steps(cls, data, 0, version)) if in_steps else cls.decode_from(data, 0, version)
+        return (
+            run_to_completion(decode_in_steps(cls, data, 0, version)) if in_steps else cls.decode_from(data, 0, version)
+        )
     except ProtocolError as error:
         return str(error)
 
@@ -76,7 +78,7 @@ def test_unknown_tagged_fields_are_read_in_steps() -> None:
     data = request.encode(5)
     work = decode_in_steps(DescribeGroupsRequest, data, 0, 5)
     assert sum(1 for _ in work) >= 1000 // STEP_ELEMENTS
-    assert do_at_once(decode_in_steps(DescribeGroupsRequest, data, 0, 5))[0] == request
+    assert run_to_completion(decode_in_steps(DescribeGroupsRequest, data, 0, 5))[0] == request
 
 
 def test_elements_that_were_encoded_before() -> None:

@@ -129,7 +129,7 @@ def test_produced_batches() -> None:
 
 def test_placing_a_batch_keeps_its_crc() -> None:
     buffer = bytearray(b"before" + records.build_batch(ROWS))
-    records.place(buffer, 77_000_000_000, 12, at=6)
+    records.set_offset_and_epoch(buffer, 77_000_000_000, 12, at=6)
     batch = records.validate_batch(memoryview(buffer)[6:])
     assert (batch.base_offset, batch.partition_leader_epoch) == (77_000_000_000, 12)
     assert [record.offset for record in records.iter_records(batch)] == [77_000_000_000 + d for d in (0, 1, 300)]

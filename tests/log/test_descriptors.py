@@ -123,7 +123,7 @@ def _fetched(harness: Any, first: int, end: int) -> bytes:
     batches = []
     for offset in range(first, end):
         batch = harness.batch(producer_id=1, producer_epoch=0, base_sequence=offset)
-        records.place(batch, offset, 0)
+        records.set_offset_and_epoch(batch, offset, 0)
         batches.append(bytes(batch))
     return b"".join(batches)
 

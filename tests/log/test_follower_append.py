@@ -23,7 +23,7 @@ def fetched(harness: Any, *places: tuple[int, int], **fields: Any) -> bytes:
     for number, (offset, epoch) in enumerate(places):
         producer = {"producer_id": 1, "producer_epoch": 0, "base_sequence": number} if fields.get("idempotent") else {}
         batch = harness.batch(size=fields.get("size", 20), **producer)
-        records.place(batch, offset, epoch)
+        records.set_offset_and_epoch(batch, offset, epoch)
         data += bytes(batch)
     return data
 

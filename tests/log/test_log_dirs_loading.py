@@ -22,7 +22,7 @@ from klamm.log.partition import recovery
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16
@@ -179,8 +179,10 @@ def test_no_further_log_once_it_is_stopped(harness: Any) -> None:
     dirs = harness.dirs("/data")
     dirs.open()
     done: list[int] = []
-    loading = dirs.begin_load(dirs.survey(), progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None))
-    do_at_once(loading.run(InlineIo()))
+    loading = dirs.begin_load(
+        dirs.scan_directories(), progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None)
+    )
+    run_to_completion(loading.run(InlineIo()))
     assert done == [1, 2] and len(loading.logs) == 2
 
 
@@ -218,7 +220,7 @@ async def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
     dirs = make_dirs()
     dirs.open()
     seen: list[tuple[int, int]] = []
-    loading = dirs.begin_load(dirs.survey(), progress=lambda done, total: seen.append((done, total)))
+    loading = dirs.begin_load(dirs.scan_directories(), progress=lambda done, total: seen.append((done, total)))
     threads = dirs.runtime.new_io("recovery", loading.threads)
     await dirs.runtime.steps.begin(loading.run(threads))
     threads.close()

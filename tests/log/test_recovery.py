@@ -186,7 +186,7 @@ def test_a_kill_behind_a_truncation_leaves_the_epochs_of_the_new_records(harness
     log.truncate_to(3)
     for offset in (3, 4, 5):
         batch = harness.batch()
-        records.place(batch, offset, 0 if offset < 5 else 2)
+        records.set_offset_and_epoch(batch, offset, 0 if offset < 5 else 2)
         log.append_as_follower(batch)
     assert log.epochs.entries() == [(0, 0), (2, 5)]
     killed = harness.open(recovery_point=log.recovery_point)
@@ -212,7 +212,7 @@ def test_epochs_of_the_file_count_where_the_batches_agree(
     log = harness.open()
     for epoch, offset in batches:
         batch = harness.batch()
-        records.place(batch, offset, epoch)
+        records.set_offset_and_epoch(batch, offset, epoch)
         log.append_as_follower(batch)
     lines = "".join(f"{epoch} {offset}\n" for epoch, offset in stored)
     harness.disk.write_atomic("/data/t-0/leader-epoch-checkpoint", f"0\n{len(stored)}\n{lines}".encode())

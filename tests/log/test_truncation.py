@@ -26,7 +26,7 @@ ID = bytes(range(16))
 
 def fetched(harness: Any, offset: int, epoch: int, **fields: Any) -> bytes:
     batch = harness.batch(**fields)
-    records.place(batch, offset, epoch)
+    records.set_offset_and_epoch(batch, offset, epoch)
     return bytes(batch)
 
 

@@ -84,10 +84,10 @@ class TestRoll:
         log = harness.open()
         harness.append(log)
         follower_batch = bytearray(harness.batch())
-        records.place(follower_batch, 0x7FFFFFFF, 0)
+        records.set_offset_and_epoch(follower_batch, 0x7FFFFFFF, 0)
         log.append_as_follower(bytes(follower_batch))
         assert bases(log) == [0]
-        records.place(follower_batch, 0x80000000, 0)
+        records.set_offset_and_epoch(follower_batch, 0x80000000, 0)
         log.append_as_follower(bytes(follower_batch))
         assert bases(log) == [0, 0x80000000]
 

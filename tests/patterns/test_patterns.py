@@ -7,7 +7,7 @@ import pytest
 from klamm.kproto import errors
 from klamm.patterns.automaton import compile_pattern
 from klamm.patterns.char_classes import PatternError
-from klamm.runtime.steps import Work, do_at_once
+from klamm.runtime.steps import Work, run_to_completion
 from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
 from tests.counting import bytecodes
 
@@ -106,7 +106,7 @@ async def test_a_thousand_names_as_alternatives(harness: ConsumerHarness) -> Non
 )
 def test_patterns_that_are_too_large(text: str) -> None:
     with pytest.raises(PatternError, match="too"):
-        do_at_once(compile_pattern(text))
+        run_to_completion(compile_pattern(text))
 
 
 @pytest.mark.parametrize(
@@ -134,4 +134,4 @@ def test_steps_are_short(text: str) -> None:
 @pytest.mark.parametrize("text", [r"\x{41", r"a\x{4142", r"[\x{411", r"\x{0x41}", "\\x\u0664\u0661"])
 def test_invalid_hex_escapes(text: str) -> None:
     with pytest.raises(PatternError, match="invalid escape sequence"):
-        do_at_once(compile_pattern(text))
+        run_to_completion(compile_pattern(text))

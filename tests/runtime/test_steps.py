@@ -11,7 +11,7 @@ import pytest
 from klamm.runtime import steps
 from klamm.runtime.clock import SystemClock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Scheduler, Work, do_at_once, in_parts
+from klamm.runtime.steps import Pace, Scheduler, Work, in_parts, run_to_completion
 from tests.clock import FakeClock
 
 
@@ -127,8 +127,8 @@ def test_at_once() -> None:
         yield
         yield
 
-    assert do_at_once(counting("a", 9, [])) == "a"
-    assert do_at_once(work()) is None  # type: ignore[arg-type]
+    assert run_to_completion(counting("a", 9, [])) == "a"
+    assert run_to_completion(work()) is None  # type: ignore[arg-type]
 
 
 def test_a_work_goes_on_behind_a_first_step_by_hand() -> None:

@@ -527,7 +527,7 @@ class World:
         gap = self.rng.choice((0, 0, 3, 1 << 31))
         record = Record(0, self.clock.time_ms(), b"%d" % self.rng.randrange(20), self.rng.randbytes(60))
         batch = bytearray(build_batch([record], base_offset=0))
-        records.place(batch, log.next_offset + gap, self.epochs[topic])
+        records.set_offset_and_epoch(batch, log.next_offset + gap, self.epochs[topic])
         ledger.add(bytes(batch))
         appended = log.append_as_follower(bytes(batch))
         assert appended is not None

@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from klamm.http.client import HttpClient
-from klamm.http.cors import Sites
+from klamm.http.cors import OriginPolicy
 from klamm.http.message import Request
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
@@ -44,7 +44,7 @@ _UNAVAILABLE = frozenset({50001, 50002, 50003, 50004})
 def registry(broker: Broker, network: Network) -> list[Service]:
     """The services of each node."""
     service = RegistryService(broker, network, {})
-    return [service, HttpPort(broker, network, Address(f"n{broker.node_id}", PORT), [service], Sites())]
+    return [service, HttpPort(broker, network, Address(f"n{broker.node_id}", PORT), [service], OriginPolicy())]
 
 
 def schema(name: str) -> str:

@@ -29,7 +29,7 @@ from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
 
@@ -147,13 +147,13 @@ def _text(args: argparse.Namespace) -> Callable[[Consumed], bytes]:
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
         decoding = decode_record(registry.schemas, topic, partition, offset, timestamp, key, value, headers)
-        return shown(do_at_once(decoding).to_json()) + b"\n"
+        return shown(run_to_completion(decoding).to_json()) + b"\n"
 
     def as_text(one: Consumed) -> bytes:
         texts: dict[str, Any] = {}
         for part in {_DECODED[field] for field in parts if field in _DECODED}:
             data, headers = getattr(one.record, part), one.record.headers
-            content, schema, error = do_at_once(decode(registry.schemas, one.partition[0], part, data, headers))
+            content, schema, error = run_to_completion(decode(registry.schemas, one.partition[0], part, data, headers))
             if error is not None:
                 report(f"{one.partition[0]}-{one.partition[1]}, offset {one.record.offset}: {error}")
             texts[part] = json_bytes(write_exact(content)) if schema else content

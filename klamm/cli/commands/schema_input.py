@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from klamm.cli.commands.registry_client import RegistryClient
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.schemas.lookup import Form, NoSchemaError, Schema
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
 from klamm.schemas.record_values import encode, find_form, parse_choice
@@ -92,7 +92,7 @@ class SchemaInput:
             raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
 
     def _encode(self, row: Any, forms: dict[str, Form | None]) -> NewRecord:
-        return do_at_once(encode(self._registry.schemas, self._args.topic, row, forms))
+        return run_to_completion(encode(self._registry.schemas, self._args.topic, row, forms))
 
     def _latest_of(self, part: str) -> Form | None:
         try:
@@ -107,13 +107,13 @@ class SchemaInput:
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
             content = self._content(kind, text, os.path.dirname(text), (text,))
             if message and kind == "PROTOBUF":  # check the message name before registering anything
-                Schema(0, kind, "", do_at_once(self._registry.schemas.codecs_of(content))).form(message)
+                Schema(0, kind, "", run_to_completion(self._registry.schemas.codecs_of(content))).form(message)
             choice = {"id": self._ask(f"{topic}-{part}", "/versions", content)["id"]}
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")
             return None
-        return do_at_once(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
+        return run_to_completion(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
 
     def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
         """Return the request body that registers a schema file, after registering its Protobuf imports.
@@ -138,4 +138,4 @@ class SchemaInput:
         return {"schemaType": kind, "schema": text, "references": references}
 
     def _ask(self, subject: str, rest: str, body: dict[str, Any] | None = None) -> Any:
-        return do_at_once(self._registry.schemas.fresh().ask(f"/subjects/{quote(subject, safe='')}{rest}", body))
+        return run_to_completion(self._registry.schemas.fresh().ask(f"/subjects/{quote(subject, safe='')}{rest}", body))

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
     from klamm.server.broker import Broker
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
 
 _RECORDS_PER_BATCH: Final = 1000
 _BY_POSITION: Final = ("Fetch", "OffsetForLeaderEpoch")
@@ -268,10 +268,10 @@ class FormerMembers:
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in MEMBER_APIS
 
-    def began(self, call: Call) -> None:
+    def began(self, call: RequestCall) -> None:
         """Do nothing, because this observer only needs the responses."""
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         request: Any = call.request
         if request is not None and call.connection is not None and call.connection.is_open:
             is_new = call.context.api_key != apis.HEARTBEAT and getattr(request, "member_epoch", 1) <= 0

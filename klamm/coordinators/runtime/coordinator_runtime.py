@@ -50,7 +50,7 @@ class ShardState(Enum):
     FAILED = "failed"
 
 
-class Active(NamedTuple, Generic[S]):
+class ActiveShard(NamedTuple, Generic[S]):
     """A loaded shard and its driver.
 
     `end_offset` is the log end offset when loading finished, and `loaded_ms` is the monotonic time of that moment.
@@ -71,7 +71,7 @@ class _LedPartition(Generic[S]):
         self.index = index
         self.partition = partition
         self.state = ShardState.INITIAL
-        self.active: Active[S] | None = None
+        self.active: ActiveShard[S] | None = None
         self.failures = 0
         self.timer: Timer | None = None
         """The timer for the next load attempt or cleanup."""
@@ -179,7 +179,7 @@ class CoordinatorRuntime(Generic[S]):
             timer_clock=self._kafka_clock,
             client_code=coordinator_error,
         )
-        led.active, led.state = Active(shard, driver, end_offset, self._clock.monotonic_ms()), ShardState.ACTIVE
+        led.active, led.state = ActiveShard(shard, driver, end_offset, self._clock.monotonic_ms()), ShardState.ACTIVE
         if led.failures:
             log.info("loaded %s-%d after %d failed attempts", settings.topic, led.index, led.failures)
         self._schedule_cleanup(led, led.active)
@@ -209,7 +209,7 @@ class CoordinatorRuntime(Generic[S]):
             if led.active is not None:
                 yield from self._write(led, led.active.driver, led.active.shard.on_image(delta, image))
 
-    def _schedule_cleanup(self, led: _LedPartition[S], active: Active[S]) -> None:
+    def _schedule_cleanup(self, led: _LedPartition[S], active: ActiveShard[S]) -> None:
         def clean_up() -> None:
             self._lane.do(self._write(led, active.driver, active.shard.clean_up()))
             self._schedule_cleanup(led, active)
@@ -260,7 +260,7 @@ class CoordinatorRuntime(Generic[S]):
         return [led.active.shard for led in self._led.values() if led.active is not None]
 
     @property
-    def active(self) -> list[Active[S]]:
+    def active(self) -> list[ActiveShard[S]]:
         """All active shards, with their drivers."""
         return [led.active for led in self._led.values() if led.active is not None]
 
@@ -308,10 +308,10 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
         return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset
 
-    def _find(self, key: str) -> Active[S]:
+    def _find(self, key: str) -> ActiveShard[S]:
         return self._active(partition_for(key, self._partition_count) if self._led else -1)
 
-    def _active(self, index: int) -> Active[S]:
+    def _active(self, index: int) -> ActiveShard[S]:
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
-from klamm.coordinators.shares.share_shard import Read, ShareShard, Summary
-from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, Progress, SharePartitionKey
+from klamm.coordinators.shares.share_shard import ShareReadResult, ShareShard, ShareStateSummary
+from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, DeliveryProgress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
-class Refusal(NamedTuple):
+class ShareStateError(NamedTuple):
     """The error for one share partition. It is returned, not raised, so that the rest of the request succeeds."""
 
     code: int
     message: str
 
 
-Outcome: TypeAlias = R | Refusal
+Outcome: TypeAlias = R | ShareStateError
 
 log = logging.getLogger(__name__)
 
@@ -112,12 +112,14 @@ class ShareCoordinator:
         """Serve InitializeShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.initialize(key, state_epoch, start_offset))
 
-    def read(self, key: SharePartitionKey, leader_epoch: int) -> Outcome[Read] | Reply[Outcome[Read]]:
+    def read(
+        self, key: SharePartitionKey, leader_epoch: int
+    ) -> Outcome[ShareReadResult] | Reply[Outcome[ShareReadResult]]:
         """Serve ReadShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.read(key, leader_epoch))
 
     def write(
-        self, key: SharePartitionKey, state_epoch: int, progress: Progress, batches: Sequence[StateBatch]
+        self, key: SharePartitionKey, state_epoch: int, progress: DeliveryProgress, batches: Sequence[StateBatch]
     ) -> Outcome[None] | Reply[Outcome[None]]:
         """Serve WriteShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.write(key, state_epoch, progress, batches))
@@ -126,7 +128,7 @@ class ShareCoordinator:
         """Serve DeleteShareGroupState for one share partition."""
         return self._execute(key, lambda shard: shard.delete(key))
 
-    def summarize(self, key: SharePartitionKey) -> Outcome[Summary] | Reply[Outcome[Summary]]:
+    def summarize(self, key: SharePartitionKey) -> Outcome[ShareStateSummary] | Reply[Outcome[ShareStateSummary]]:
         """Serve ReadShareGroupStateSummary for one share partition."""
         return self._execute(key, lambda shard: shard.summarize(key))
 
@@ -137,10 +139,10 @@ class ShareCoordinator:
             try:
                 decision = command(shard)
             except KafkaError as error:  # the runtime would drop the message
-                return Decision(Refusal(error.code, error.message))
+                return Decision(ShareStateError(error.code, error.message))
             return decision.map(lambda result: result)
 
-        return self.runtime.execute(key.text(), run, lambda code: Refusal(code, errors.info(code).message))
+        return self.runtime.execute(key.text(), run, lambda code: ShareStateError(code, errors.info(code).message))
 
     # Background work
 

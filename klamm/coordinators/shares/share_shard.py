@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.shares.share_state import (
-    Progress,
+    DeliveryProgress,
     SharePartitionKey,
     ShareState,
     snapshot_record,
@@ -36,7 +36,7 @@ _NO_OFFSET: Final = -1
 _UNKNOWN: Final = -1
 
 
-class Summary(NamedTuple):
+class ShareStateSummary(NamedTuple):
     """A share partition's state without its state batches. An unknown share partition has the default values."""
 
     state_epoch: int = 0
@@ -45,7 +45,7 @@ class Summary(NamedTuple):
     delivery_complete_count: int = _UNKNOWN
 
 
-class Read(NamedTuple):
+class ShareReadResult(NamedTuple):
     """The state that a partition leader reads before it delivers records."""
 
     state_epoch: int
@@ -122,25 +122,25 @@ class ShareShard:
         if state is not None and state_epoch < state.state_epoch:
             raise _fenced_state_epoch()
         self._check_exists(key)
-        progress = Progress(0, start_offset, _UNKNOWN if start_offset == _NO_OFFSET else 0)
+        progress = DeliveryProgress(0, start_offset, _UNKNOWN if start_offset == _NO_OFFSET else 0)
         snapshot_epoch = 0 if state is None else state.snapshot_epoch + 1
         now_ms = self._clock.time_ms()
         return Decision(None, [snapshot_record(key, snapshot_epoch, state_epoch, progress, (), now_ms)])
 
-    def read(self, key: SharePartitionKey, leader_epoch: int) -> Decision[Read, Entry]:
+    def read(self, key: SharePartitionKey, leader_epoch: int) -> Decision[ShareReadResult, Entry]:
         """Return the state for the partition's leader, and fence leaders with an older epoch."""
         _check_not_negative(partition_id=key.partition, leader_epoch=leader_epoch)
         state = self._get(key, "Read")
         _check_leader(state, leader_epoch)
         self._check_exists(key)
-        result = Read(state.state_epoch, state.progress.start_offset, tuple(state.batches))
+        result = ShareReadResult(state.state_epoch, state.progress.start_offset, tuple(state.batches))
         if leader_epoch <= state.highest_leader_epoch:
             return Decision(result)
         progress = state.progress._replace(leader_epoch=leader_epoch)
         return Decision(result, [self._record(key, state, progress, ())])
 
     def write(
-        self, key: SharePartitionKey, state_epoch: int, new: Progress, batches: Sequence[StateBatch]
+        self, key: SharePartitionKey, state_epoch: int, new: DeliveryProgress, batches: Sequence[StateBatch]
     ) -> Decision[None, Entry]:
         """Merge state batches into a share partition's state. The start offset never decreases."""
         _check_not_negative(partition_id=key.partition, leader_epoch=new.leader_epoch, state_epoch=state_epoch)
@@ -162,11 +162,11 @@ class ShareShard:
         self._check_exists(key)
         return Decision(None, [tombstone(key)] if key in self._states else ())
 
-    def summarize(self, key: SharePartitionKey) -> Decision[Summary, Entry]:
+    def summarize(self, key: SharePartitionKey) -> Decision[ShareStateSummary, Entry]:
         _check_not_negative(partition_id=key.partition)
         self._check_exists(key)
         state = self._states.get(key)
-        return Decision(Summary() if state is None else Summary(state.state_epoch, *state.progress))
+        return Decision(ShareStateSummary() if state is None else ShareStateSummary(state.state_epoch, *state.progress))
 
     # -- helpers
 
@@ -183,7 +183,7 @@ class ShareShard:
             raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
 
     def _record(
-        self, key: SharePartitionKey, state: ShareState, progress: Progress, changed: Sequence[StateBatch]
+        self, key: SharePartitionKey, state: ShareState, progress: DeliveryProgress, changed: Sequence[StateBatch]
     ) -> CoordinatorRecord:
         """Build an update record, or a snapshot record after `updates_per_snapshot` updates."""
         is_snapshot = state.update_count >= self._settings.updates_per_snapshot
@@ -195,7 +195,7 @@ class ShareShard:
         return update_record(key, state.snapshot_epoch, progress, batches)
 
     def _snapshot(
-        self, key: SharePartitionKey, state: ShareState, progress: Progress, batches: Sequence[StateBatch]
+        self, key: SharePartitionKey, state: ShareState, progress: DeliveryProgress, batches: Sequence[StateBatch]
     ) -> CoordinatorRecord:
         now_ms = self._clock.time_ms()
         return snapshot_record(key, state.snapshot_epoch + 1, state.state_epoch, progress, batches, now_ms)

@@ -31,7 +31,7 @@ class SharePartitionKey(NamedTuple):
         return f"{self.group_id}:{uuid_text(self.topic_id)}:{self.partition}"
 
 
-class Progress(NamedTuple):
+class DeliveryProgress(NamedTuple):
     """The fields that a partition leader writes in addition to the state batches."""
 
     leader_epoch: int
@@ -80,7 +80,7 @@ class ShareState:
         self._proceed(value)
 
     def _proceed(self, value: ShareSnapshotValue | ShareUpdateValue) -> None:
-        self.progress = Progress(value.leader_epoch, value.start_offset, value.delivery_complete_count)
+        self.progress = DeliveryProgress(value.leader_epoch, value.start_offset, value.delivery_complete_count)
         self.highest_leader_epoch = max(self.highest_leader_epoch, value.leader_epoch)
         cut(self.batches, value.start_offset)
 
@@ -89,7 +89,7 @@ def snapshot_record(
     key: SharePartitionKey,
     snapshot_epoch: int,
     state_epoch: int,
-    progress: Progress,
+    progress: DeliveryProgress,
     batches: Iterable[StateBatch],
     now_ms: int,
 ) -> CoordinatorRecord:
@@ -106,7 +106,7 @@ def snapshot_record(
 
 
 def update_record(
-    key: SharePartitionKey, snapshot_epoch: int, progress: Progress, batches: Iterable[StateBatch]
+    key: SharePartitionKey, snapshot_epoch: int, progress: DeliveryProgress, batches: Iterable[StateBatch]
 ) -> CoordinatorRecord:
     row = ShareUpdateValue.StateBatch
     value = ShareUpdateValue(

@@ -31,7 +31,7 @@ from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Lane, do_at_once, in_parts
+from klamm.runtime.steps import Lane, in_parts, run_to_completion
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -173,11 +173,11 @@ class LogDirs(Directories):
         - `assigned_directory` tells which partitions the metadata assigns to this node. All other partitions become
           strays.
         """
-        loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
-        do_at_once(loading.run(InlineIo()))
+        loading = self.begin_load(self.scan_directories(assigned_directory), config_of, progress)
+        run_to_completion(loading.run(InlineIo()))
         self.finish_load(loading)
 
-    def survey(self, assigned_directory: AssignedDirectory | None = None) -> DirectoryScan:
+    def scan_directories(self, assigned_directory: AssignedDirectory | None = None) -> DirectoryScan:
         """Scan the directories without changing any partition. This is the first step of `load`. Raises LogDirError."""
         is_clean = self.take_clean_shutdowns()
         directories = {

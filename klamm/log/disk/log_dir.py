@@ -22,7 +22,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
 from klamm.log.disk.log_ages import LogAges
 from klamm.runtime.reply import Reply
-from klamm.system.descriptors import is_short
+from klamm.system.descriptors import is_out_of_descriptors
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk, Lock
@@ -213,7 +213,7 @@ class LogDir:
         if is_busy(error):
             self._note_refusal(error.filename)
             return FileInUse(errors.KAFKA_STORAGE_ERROR, f"{error.filename} is in use")
-        if is_short(error):
+        if is_out_of_descriptors(error):
             _logger.warning("cannot open a file in log directory %s: %s", self.path, _describe(error))
             return TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open a file: {error.strerror}")
         if self.failure is None:

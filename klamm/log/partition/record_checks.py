@@ -65,7 +65,7 @@ class InvalidRecords(KafkaError):
         return f"{start} {count}: [{first}]", rows
 
 
-class OpensTooLarge(KafkaError):
+class DecompressedBatchTooLarge(KafkaError):
     """A compressed batch is larger than the limit for decompressed data. Some producers then split it and retry."""
 
     def __init__(self) -> None:
@@ -174,7 +174,7 @@ def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
                 raise TakesLong
             buffer[begin:size] = part
     except compression.DecompressedTooLarge:
-        raise TakesLong if at_once else OpensTooLarge from None
+        raise TakesLong if at_once else DecompressedBatchTooLarge from None
     return memoryview(buffer)[:size]
 
 

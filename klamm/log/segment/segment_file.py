@@ -18,7 +18,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, batches
 from klamm.log.disk.disk import is_busy
 from klamm.log.segment.open_segments import OPENED
-from klamm.system.descriptors import is_short
+from klamm.system.descriptors import is_out_of_descriptors
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Buffer, Disk, File
@@ -132,7 +132,7 @@ class SegmentFile:
                 view = self._view = self.file.view()
             except OSError as error:
                 # A mapping has its own file descriptor, and the shared folders of virtual machines have no mappings.
-                if is_short(error) or error.errno in (errno.EINVAL, errno.ENODEV):
+                if is_out_of_descriptors(error) or error.errno in (errno.EINVAL, errno.ENODEV):
                     return self.peek(position, size)
                 raise
             if not self._disk.is_memory:

@@ -12,7 +12,7 @@ from typing import Final
 
 from klamm.patterns.automaton import Automaton, compile_pattern
 from klamm.patterns.char_classes import PatternError
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000
@@ -27,7 +27,7 @@ That takes at most 10 ms, during which `re` holds the GIL.
 def matches(pattern: str, name: str) -> bool:
     """Return whether `pattern` occurs anywhere in `name`. Unsupported or potentially slow patterns match nothing."""
     try:
-        return do_at_once(_compiled(pattern).matches(name))
+        return run_to_completion(_compiled(pattern).matches(name))
     except PatternError:
         pass  # unsupported by the automaton, such as a look-ahead; fall back to `re`
     repeats = sum(pattern.count(char) for char in "*+{") + 1
@@ -41,4 +41,4 @@ def matches(pattern: str, name: str) -> bool:
 
 @lru_cache(maxsize=256)
 def _compiled(pattern: str) -> Automaton:
-    return do_at_once(compile_pattern(f".*(?:{pattern}).*", _SIZE_MAX))
+    return run_to_completion(compile_pattern(f".*(?:{pattern}).*", _SIZE_MAX))

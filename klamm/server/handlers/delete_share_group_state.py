@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.shares.share_coordinator import Refusal
+from klamm.coordinators.shares.share_coordinator import ShareStateError
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupStateRequest, DeleteShareGroupStateResponse
 from klamm.kproto.request import RequestContext
@@ -19,7 +19,7 @@ def handle(
     broker: Broker, context: RequestContext, request: DeleteShareGroupStateRequest
 ) -> DeleteShareGroupStateResponse | Reply[DeleteShareGroupStateResponse]:
     def delete(key: SharePartitionKey, partition: Partition) -> Row | Reply[Row]:
-        def row(outcome: Refusal | None) -> Row:
+        def row(outcome: ShareStateError | None) -> Row:
             return Row(partition=key.partition, **error_fields(outcome))
 
         return mapped(broker.share_coordinator.delete(key), row)

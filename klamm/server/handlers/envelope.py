@@ -17,7 +17,7 @@ from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.server.network.call import Call, counted_header
+from klamm.server.network.call import RequestCall, counted_header
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.routes import find_route
 
@@ -47,7 +47,7 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
     )
     policies = (broker.policies or NO_POLICIES)._replace(faults=None, observers=()).of(client)
     request_header = counted_header(broker, client, apis.CONTROLLER, header.body)
-    call = Call(broker, request_header, policies, len(frame), header.correlation_id, is_forwarded=True)
+    call = RequestCall(broker, request_header, policies, len(frame), header.correlation_id, is_forwarded=True)
     response = yield from call.respond(call.handle(frame))
     if _is_from_no_leader(response):
         raise KafkaError(errors.NOT_CONTROLLER)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.shares.share_coordinator import Refusal
+from klamm.coordinators.shares.share_coordinator import ShareStateError
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto.messages.initialize_share_group_state import (
     InitializeShareGroupStateRequest,
@@ -22,7 +22,7 @@ def handle(
     broker: Broker, context: RequestContext, request: InitializeShareGroupStateRequest
 ) -> InitializeShareGroupStateResponse | Reply[InitializeShareGroupStateResponse]:
     def initialize(key: SharePartitionKey, partition: Partition) -> Row | Reply[Row]:
-        def row(outcome: Refusal | None) -> Row:
+        def row(outcome: ShareStateError | None) -> Row:
             return Row(partition=key.partition, **error_fields(outcome))
 
         return mapped(broker.share_coordinator.initialize(key, partition.state_epoch, partition.start_offset), row)

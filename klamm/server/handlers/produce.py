@@ -29,7 +29,7 @@ from klamm.kproto.schema import Message
 from klamm.log.partition.partition_log import Appended
 from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Work, do_at_once
+from klamm.runtime.steps import Pace, Work, run_to_completion
 from klamm.server.broker import Broker
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
@@ -54,7 +54,7 @@ def handle(
     work = _in_steps(broker, context, request)
     # A small frame may be in the shared scratch buffer, which is valid only until this returns. So finish it now, which
     # also keeps later requests from overtaking it.
-    return work if _size_at_least(request) > SCRATCH_BYTES else do_at_once(work)
+    return work if _size_at_least(request) > SCRATCH_BYTES else run_to_completion(work)
 
 
 def _size_at_least(request: ProduceRequest) -> int:

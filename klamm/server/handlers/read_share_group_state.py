@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.shares.share_coordinator import Refusal
-from klamm.coordinators.shares.share_shard import Read
+from klamm.coordinators.shares.share_coordinator import ShareStateError
+from klamm.coordinators.shares.share_shard import ShareReadResult
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequest, ReadShareGroupStateResponse
@@ -21,8 +21,8 @@ def handle(
     broker: Broker, context: RequestContext, request: ReadShareGroupStateRequest
 ) -> ReadShareGroupStateResponse | Reply[ReadShareGroupStateResponse]:
     def read(key: SharePartitionKey, partition: Partition) -> Row | Reply[Row]:
-        def row(outcome: Read | Refusal) -> Row:
-            if isinstance(outcome, Refusal):
+        def row(outcome: ShareReadResult | ShareStateError) -> Row:
+            if isinstance(outcome, ShareStateError):
                 return Row(partition=key.partition, **error_fields(outcome))
             return Row(
                 partition=key.partition,

@@ -5,8 +5,8 @@ v1 adds the number of records whose delivery is complete (KIP-1226).
 
 from __future__ import annotations
 
-from klamm.coordinators.shares.share_coordinator import Refusal
-from klamm.coordinators.shares.share_shard import Summary
+from klamm.coordinators.shares.share_coordinator import ShareStateError
+from klamm.coordinators.shares.share_shard import ShareStateSummary
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto.messages.read_share_group_state_summary import (
     ReadShareGroupStateSummaryRequest,
@@ -26,8 +26,8 @@ def handle(
     broker: Broker, context: RequestContext, request: ReadShareGroupStateSummaryRequest
 ) -> ReadShareGroupStateSummaryResponse | Reply[ReadShareGroupStateSummaryResponse]:
     def summarize(key: SharePartitionKey, partition: Partition) -> Row | Reply[Row]:
-        def row(outcome: Summary | Refusal) -> Row:
-            if isinstance(outcome, Refusal):
+        def row(outcome: ShareStateSummary | ShareStateError) -> Row:
+            if isinstance(outcome, ShareStateError):
                 return Row(partition=key.partition, **error_fields(outcome))
             return Row(partition=key.partition, **outcome._asdict())
 

@@ -5,8 +5,8 @@ v1 adds the number of records whose delivery is complete (KIP-1226).
 
 from __future__ import annotations
 
-from klamm.coordinators.shares.share_coordinator import Refusal
-from klamm.coordinators.shares.share_state import Progress, SharePartitionKey
+from klamm.coordinators.shares.share_coordinator import ShareStateError
+from klamm.coordinators.shares.share_state import DeliveryProgress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto.messages.write_share_group_state import WriteShareGroupStateRequest, WriteShareGroupStateResponse
 from klamm.kproto.request import RequestContext
@@ -23,14 +23,14 @@ def handle(
     broker: Broker, context: RequestContext, request: WriteShareGroupStateRequest
 ) -> WriteShareGroupStateResponse | Reply[WriteShareGroupStateResponse]:
     def write(key: SharePartitionKey, partition: Partition) -> Row | Reply[Row]:
-        def row(outcome: Refusal | None) -> Row:
+        def row(outcome: ShareStateError | None) -> Row:
             return Row(partition=key.partition, **error_fields(outcome))
 
         batches = [
             StateBatch(batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count)
             for batch in partition.state_batches
         ]
-        progress = Progress(partition.leader_epoch, partition.start_offset, partition.delivery_complete_count)
+        progress = DeliveryProgress(partition.leader_epoch, partition.start_offset, partition.delivery_complete_count)
         return mapped(broker.share_coordinator.write(key, partition.state_epoch, progress, batches), row)
 
     results = for_each_partition(request, write, Result)

@@ -42,7 +42,7 @@ Response = Message | bytes | None
 """A response, its encoded body, or None for a request that gets no response."""
 
 
-class Call:
+class RequestCall:
     """Takes one request through all steps.
 
     `is_forwarded` means that a broker has forwarded the request to this controller. In that case NOT_CONTROLLER is
@@ -231,7 +231,7 @@ class Call:
 
         def serve_here() -> Work[Response]:
             policies = self._policies._replace(faults=None, observers=())
-            call = Call(self._broker, self._header, policies, len(frame), is_forwarded=True)
+            call = RequestCall(self._broker, self._header, policies, len(frame), is_forwarded=True)
             return call.respond(call.handle(frame))
 
         try:
@@ -305,7 +305,7 @@ def serve_own(broker: Broker, client_id: str, request: Message, version: int | N
     context = RequestContext(api.key, api.high if version is None else version, client_id, "", "", connection_id=-1)
     header = counted_header(broker, context)
     handler = partial(broker.controller.send, version=version) if header.route.is_forwarded else None
-    return Call(broker, header).serve_decoded(request, handler)
+    return RequestCall(broker, header).serve_decoded(request, handler)
 
 
 def serve_on_controller(
@@ -323,5 +323,5 @@ def serve_on_controller(
     version = route.api.high if version is None else version
     listener_name = broker.metadata.listener_name
     context = RequestContext(route.api.key, version, None, "", listener_name, -1, is_forwarded=is_forwarded)
-    call = Call(broker, KnownHeader(route, context, RequestCount(), b"", 0), is_forwarded=True)
+    call = RequestCall(broker, KnownHeader(route, context, RequestCount(), b"", 0), is_forwarded=True)
     return broker.runtime.steps.begin(call.serve_decoded(request))

@@ -1,4 +1,4 @@
-"""Dispatches a listener's requests to their handlers, by a fast path if possible and through a `Call` if not."""
+"""Dispatches a listener's requests to their handlers, by a fast path if possible and through a `RequestCall` if not."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
-from klamm.server.network.call import Call
+from klamm.server.network.call import RequestCall
 from klamm.server.network.error_responses import error_response
 from klamm.server.network.header_policies import HeaderPolicies
 from klamm.server.network.responses import encode_response
@@ -87,8 +87,8 @@ class Dispatcher:
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
         """Serve one request. Raises ProtocolError if the connection must be closed, as Kafka would close it.
 
-        This is the fast path, for small requests to which no policy applies. Any other request is handed to a `Call`
-        before it has had any effect.
+        This is the fast path, for small requests to which no policy applies. Any other request is handed to a
+        `RequestCall` before it has had any effect.
         """
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
@@ -132,7 +132,7 @@ class Dispatcher:
     def _encoded(
         self, header: KnownHeader, correlation_id: int, request: Message | None, result: HandlerResult
     ) -> Encoded | Reply[Encoded]:
-        """Encode a handler's result, immediately if it is a short response and through a `Call` if not."""
+        """Encode a handler's result, immediately if it is a short response and through a `RequestCall` if not."""
         route, version = header.route, header.version
         if type(result) is bytes:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
@@ -142,12 +142,12 @@ class Dispatcher:
             try:
                 chunks = encode_response(result, version, correlation_id, version >= route.tagged_from)
             except ProtocolError:
-                pass  # the `Call` below turns this into an error response
+                pass  # the `RequestCall` below turns this into an error response
             else:
                 if (watch := self._broker.request_counts.watch) is not None:
                     watch(header.context, result)
                 return chunks
-        call = Call(self._broker, header, correlation_id=correlation_id)
+        call = RequestCall(self._broker, header, correlation_id=correlation_id)
         call.request = request
         return self._steps.begin(call.serve(result))
 
@@ -232,7 +232,7 @@ class Dispatcher:
     def _call(
         self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
     ) -> Encoded | Reply[Encoded]:
-        call = Call(self._broker, header, self._policies.of(header), len(frame), correlation_id, connection)
+        call = RequestCall(self._broker, header, self._policies.of(header), len(frame), correlation_id, connection)
         body: RecordBytes = frame
         # Copy it out of the scratch buffer. Produce needs a writable copy, because the log writes offsets into batches.
         if len(frame) <= SCRATCH_BYTES:
@@ -258,7 +258,7 @@ class Dispatcher:
 
 
 def _raised(error: Exception) -> Reply[Any]:
-    """Wrap an error as a handler result, which a `Call` turns into an error response."""
+    """Wrap an error as a handler result, which a `RequestCall` turns into an error response."""
     failed: Reply[Any] = Reply()
     failed.resolve(error)
     return failed

@@ -17,12 +17,12 @@ from klamm.kproto.errors import (
     GROUP_AUTHORIZATION_FAILED,
     LOST_FETCH_SESSION,
     UNKNOWN_SERVER_ERROR,
+    CodeOnlyError,
     KafkaError,
     ProtocolError,
-    Unexplained,
 )
 from klamm.kproto.schema import Field, Message, Struct
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
@@ -79,10 +79,10 @@ def refusal(api_key: int, version: int, code: int) -> KafkaError:
     if api_key == apis.FIND_COORDINATOR and version >= 4 and code != CLUSTER_AUTHORIZATION_FAILED:
         return KafkaError(code, "")
     if api_key == apis.DESCRIBE_SHARE_GROUP_OFFSETS and code == GROUP_AUTHORIZATION_FAILED:
-        return Unexplained(code)
+        return CodeOnlyError(code)
     if api_key not in _REFUSALS:
         return KafkaError(code)
-    return Unexplained(code) if _REFUSALS[api_key] is None else KafkaError(code, _REFUSALS[api_key])
+    return CodeOnlyError(code) if _REFUSALS[api_key] is None else KafkaError(code, _REFUSALS[api_key])
 
 
 def error_response(route: Route, version: int, error: Exception, request: Message | None = None) -> Message:
@@ -90,7 +90,7 @@ def error_response(route: Route, version: int, error: Exception, request: Messag
 
     Raises ProtocolError if `error` is one, or if this version has no field in which to report the error.
     """
-    return do_at_once(error_response_in_steps(route, version, error, request))
+    return run_to_completion(error_response_in_steps(route, version, error, request))
 
 
 def error_response_in_steps(route: Route, version: int, error: Exception, request: Message | None) -> Work[Message]:
@@ -103,7 +103,7 @@ def error_response_in_steps(route: Route, version: int, error: Exception, reques
     fields, key = route.response.__schema__.fields, route.api.key
     if key in _WITHOUT_MESSAGE:
         log.debug("%s failed: %s", route.api.name, error)
-        error = Unexplained(error.code)
+        error = CodeOnlyError(error.code)
     top = next((field for field in fields if field.name == "error_code"), None)
     results = None if key == apis.DESCRIBE_LOG_DIRS else _results(fields, version)
     has_results = results is not None and request is not None

@@ -12,7 +12,7 @@ from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
 from klamm.faults.items import items_text
 from klamm.faults.rule_set import Candidate, RuleSet, decide
-from klamm.faults.sessions import Sessions
+from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.reply import Reply
@@ -94,7 +94,7 @@ class BrokerFaults:
 
         Later requests on these connections must not be served.
         """
-        self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
+        self._rules = RuleSet((), broker.entropy, ImageNames(broker), FetchSessionTracker(self._session))
         self._states: dict[Rule, _State] = {}
         self._holds: dict[str, Collection[int] | None] = {}
         """For each reason, the API keys whose requests are held, or None for all APIs."""

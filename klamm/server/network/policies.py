@@ -10,7 +10,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.server.network.call import Call
+    from klamm.server.network.call import RequestCall
     from klamm.server.network.injected_fault import BrokerFaults
     from klamm.server.quotas.throttle import ClientQuotas
     from klamm.server.security.permissions import Authorizer
@@ -23,9 +23,9 @@ class Observer(Protocol):
         """Return whether to observe the next request with this header."""
         ...
 
-    def began(self, call: Call) -> None: ...
+    def began(self, call: RequestCall) -> None: ...
 
-    def ended(self, call: Call, response: Message | None) -> None:
+    def ended(self, call: RequestCall, response: Message | None) -> None:
         """Called when a request completes.
 
         `response` is None if the request gets no response, or if the connection is closed instead of responding.

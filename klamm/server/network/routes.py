@@ -88,7 +88,10 @@ class Route:
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
         self.is_pipelined = row.is_pipelined
         self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
-        """The largest frame that can be served without a `Call`. It is higher for Produce, which is mostly records."""
+        """The largest frame that can be served without a `RequestCall`.
+
+        It is higher for Produce, which is mostly records.
+        """
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1
         """The first version whose response header has tagged fields."""
@@ -124,7 +127,10 @@ class KnownHeader:
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
         self.context = self.direct_context = context
-        """The context of these requests. `direct_context` is its variant for the fast path, which has no `Call`."""
+        """The context of these requests.
+
+        `direct_context` is its variant for the fast path, which has no `RequestCall`.
+        """
         self.count = count
         self.version = context.api_version
         self.data = data

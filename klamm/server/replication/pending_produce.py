@@ -10,7 +10,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.kproto.record_encoding import CorruptBatch
-from klamm.log.partition.record_checks import InvalidRecords, OpensTooLarge
+from klamm.log.partition.record_checks import DecompressedBatchTooLarge, InvalidRecords
 from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_verification import NotVerified
@@ -63,7 +63,7 @@ def refuse(result: Result, error: KafkaError, partition: Partition | None) -> No
         result.log_start_offset = partition.log.log_start_offset
     if isinstance(error, NotVerified):
         result.error_message = error.client_message
-    elif isinstance(error, OpensTooLarge) or (isinstance(error, CorruptBatch) and error.stage == "batches"):
+    elif isinstance(error, DecompressedBatchTooLarge) or (isinstance(error, CorruptBatch) and error.stage == "batches"):
         result.error_message = error.message
     elif isinstance(error, InvalidRecords) and partition is not None:
         result.error_message, rows = error.in_response(f"{partition.topic}-{partition.index}")

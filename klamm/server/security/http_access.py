@@ -13,7 +13,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 from klamm.runtime.reply import Reply, mapped
 from klamm.server.cluster_client import context_of
-from klamm.server.http_services import asks_users, http_listener
+from klamm.server.http_services import http_listener, requires_authentication
 from klamm.server.security.guarded_listener import guard_of
 from klamm.server.security.node_secret import NODE_PRINCIPAL
 from klamm.server.security.permissions import authorizer_of, log_denial
@@ -50,7 +50,7 @@ class HttpAccess:
         """A suffix for the log line that announces a service."""
         self._mechanisms: dict[str, Mechanism] = {}
         self._passwords: Passwords | None = None
-        self.asks_users = asks_users(broker.config, listener)
+        self.asks_users = requires_authentication(broker.config, listener)
         """Whether authentication is required."""
         self.own_headers = {_NODE_HEADER: node_secret} if node_secret else {}
         """The authentication headers for requests to other nodes' HTTP services."""

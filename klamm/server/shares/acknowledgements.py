@@ -8,7 +8,7 @@ from typing import Any
 
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError, Unexplained
+from klamm.kproto.errors import CodeOnlyError, KafkaError
 from klamm.runtime.reply import Reply
 from klamm.server.shares.delivery import GAP, REJECT, RENEW, Acknowledgement
 from klamm.server.shares.share_partitions import SharePartitions
@@ -56,12 +56,12 @@ def _checked(batches: Sequence[Any], is_renewal: bool) -> list[Acknowledgement]:
     for batch in batches:
         first, last, types = batch.first_offset, batch.last_offset, batch.acknowledge_types
         if first > last or first < end:
-            raise Unexplained(errors.INVALID_REQUEST, "the offsets of acknowledgements must be in order")
+            raise CodeOnlyError(errors.INVALID_REQUEST, "the offsets of acknowledgements must be in order")
         end = last
         if not types or len(types) not in (1, last - first + 1):
-            raise Unexplained(errors.INVALID_REQUEST, "a batch needs one acknowledge type, or one for each offset")
+            raise CodeOnlyError(errors.INVALID_REQUEST, "a batch needs one acknowledge type, or one for each offset")
         if min(types) < GAP or max(types) > highest:
-            raise Unexplained(errors.INVALID_REQUEST, f"acknowledge types are {GAP} to {highest}")
+            raise CodeOnlyError(errors.INVALID_REQUEST, f"acknowledge types are {GAP} to {highest}")
         if types.count(types[0]) == len(types):
             ranges.append(Acknowledgement(first, last, types[0]))
             continue

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError, Unexplained
+from klamm.kproto.errors import CodeOnlyError, KafkaError
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply, gather
 from klamm.server.shares.dead_letters import DeadLetters
@@ -49,7 +49,7 @@ class SharePartitions:
         """Return a share partition that an earlier fetch has loaded. Raises KafkaError."""
         topic = self._broker.metadata.image.topics.by_id.get(key.topic_id)
         if topic is None or key.partition not in topic.partitions:
-            raise Unexplained(errors.UNKNOWN_TOPIC_OR_PARTITION if topic else errors.UNKNOWN_TOPIC_ID)
+            raise CodeOnlyError(errors.UNKNOWN_TOPIC_OR_PARTITION if topic else errors.UNKNOWN_TOPIC_ID)
         self._broker.replicas.by_id(key.topic_id, key.partition)
         share_partition = self._by_key.get(key)
         if share_partition is None or not share_partition.is_loaded or share_partition.failure is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from klamm.coordinators.shares.share_coordinator import Refusal
+from klamm.coordinators.shares.share_coordinator import ShareStateError
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.runtime.reply import Reply, gather, mapped
 
@@ -37,6 +37,6 @@ def for_each_partition(
     return mapped(gather(list(rows.values())), by_topic)
 
 
-def error_fields(outcome: Refusal | None) -> dict[str, Any]:
+def error_fields(outcome: ShareStateError | None) -> dict[str, Any]:
     """Return the error code and message as keyword arguments for a partition's result."""
     return {} if outcome is None else {"error_code": outcome.code, "error_message": outcome.message}

@@ -8,7 +8,7 @@ from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.coordinators.runtime.coordinator_record import Producer
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
 from tests.coordinators.group_harness import result
 
@@ -63,7 +63,7 @@ async def test_commits_in_transactions(harness: ConsumerHarness) -> None:
         request = OffsetCommitRequest(
             group_id="g", member_id=member_id, generation_id_or_member_epoch=epoch, topics=topics
         )
-        prepared = do_at_once(harness.coordinator.prepare_commit(request))
+        prepared = run_to_completion(harness.coordinator.prepare_commit(request))
         response = result(harness.coordinator.commit_in_transaction(version, request, prepared, Producer(5, 0)))
         code: int = response.topics[0].partitions[0].error_code
         return code

@@ -21,7 +21,7 @@ from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.patterns.automaton import compile_pattern
 from klamm.patterns.char_classes import PatternError
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 DATA = Path(__file__).parents[2] / "data" / "groups"
 
@@ -107,11 +107,11 @@ def test_assignments_of_share_groups() -> None:
 def test_patterns(line: dict[str, Any]) -> None:
     if "error" in line:
         with pytest.raises(PatternError) as refused:
-            do_at_once(compile_pattern(line["pattern"]))
+            run_to_completion(compile_pattern(line["pattern"]))
         assert refused.value.message == line["error"]
     else:
-        pattern = do_at_once(compile_pattern(line["pattern"]))
-        assert {name: do_at_once(pattern.matches(name)) for name in line["names"]} == line["names"]
+        pattern = run_to_completion(compile_pattern(line["pattern"]))
+        assert {name: run_to_completion(pattern.matches(name)) for name in line["names"]} == line["names"]
 
 
 @pytest.mark.parametrize("line", lines("topic_hashes.jsonl.gz"), ids=lambda line: line["name"])

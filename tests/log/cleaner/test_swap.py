@@ -122,7 +122,7 @@ def _file(disk: MemoryDisk, name: str, data: bytes = b"") -> None:
 
 def _batch(harness: LogHarness, base: int, count: int = 1) -> bytes:
     data = harness.batch(count)
-    records.place(data, base, 0)
+    records.set_offset_and_epoch(data, base, 0)
     return bytes(data)
 
 

@@ -9,7 +9,7 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.metadata.controller.acls import AclControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from tests.server.handlers.test_acls import FILTER, RULE
 
 
@@ -26,7 +26,7 @@ class Controller:
         self._apply(self._control.delete(DeleteAclsRequest(filters=[DeleteAclsRequest.DeleteAclsFilter(**FILTER)])))
 
     def _apply(self, work):
-        decision, delta = do_at_once(work), MetadataDelta(self.image)
+        decision, delta = run_to_completion(work), MetadataDelta(self.image)
         for record in decision.records:
             delta.apply(record)
         self.image = delta.build(0, 0)

@@ -11,7 +11,7 @@ from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.metadata.controller.client_quotas import ClientQuotaControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 Row = AlterClientQuotasRequest.EntryData
 Entity = dict[str, str | None]
@@ -35,7 +35,7 @@ def entry(entity: Entity, *ops: tuple[str, float | None]) -> Row:
 
 def decide(state: MetadataImage, *entries: Row, validate_only: bool = False) -> Any:
     request = AlterClientQuotasRequest(entries=list(entries), validate_only=validate_only)
-    return do_at_once(ClientQuotaControl(lambda: state).alter(request))
+    return run_to_completion(ClientQuotaControl(lambda: state).alter(request))
 
 
 def written(decision: Any) -> list[tuple[Any, str, float | None]]:

@@ -13,7 +13,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.metadata.controller.config_changes import APPEND, DELETE, SET, SUBTRACT
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, TOPIC_RESOURCE, MetadataDelta, MetadataImage
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 Row = IncrementalAlterConfigsRequest.AlterConfigsResource
 BROKER_1 = m.RegisterBrokerRecord(broker_id=1, broker_epoch=0, incarnation_id=b"i" * 16, rack=None)
@@ -37,7 +37,7 @@ def decide(harness: Any, state: MetadataImage, *configs: tuple[str, int, str | N
     request = IncrementalAlterConfigsRequest(
         resources=[Row(resource_type=where[0], resource_name=where[1], configs=rows)], validate_only=False
     )
-    return do_at_once(ConfigControl(lambda: state, harness.rules).incremental_alter(request))
+    return run_to_completion(ConfigControl(lambda: state, harness.rules).incremental_alter(request))
 
 
 def written(decision: Any) -> list[tuple[str, str | None]]:
@@ -83,7 +83,7 @@ def test_an_invalid_key_affects_only_its_resource(harness: Any) -> None:
         ],
     )
     request = IncrementalAlterConfigsRequest(resources=[bad, good], validate_only=False)
-    decision = do_at_once(ConfigControl(image, harness.rules).incremental_alter(request))
+    decision = run_to_completion(ConfigControl(image, harness.rules).incremental_alter(request))
     assert [r.error_code for r in decision.response.responses] == [errors.INVALID_CONFIG, errors.NONE]  # type: ignore[union-attr]
     assert written(decision) == [("x", "1")]
 
@@ -124,7 +124,7 @@ def test_a_replacement_deletes_other_keys(harness: Any) -> None:
         validate_only=False,
     )
     state = image(segment_ms="1", retention_ms="1")
-    decision = do_at_once(ConfigControl(lambda: state, harness.rules).legacy_alter(request))
+    decision = run_to_completion(ConfigControl(lambda: state, harness.rules).legacy_alter(request))
     assert written(decision) == [("retention.ms", "2"), ("segment.ms", None)]
 
 

@@ -29,7 +29,7 @@ from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY
 from klamm.metadata.record_codec import TYPES, record_version
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 DATA = Path(__file__).parents[2] / "data" / "controller_records" / "scenarios"
 CLASSES = {cls.__name__: cls for cls in TYPES.values()}
@@ -122,7 +122,7 @@ class Replay:
         try:
             decision = DECISIONS[cls.__schema__.key](self.controller, request)
             if not isinstance(decision, Decision):
-                decision = do_at_once(decision)
+                decision = run_to_completion(decision)
         except KafkaError as error:
             return _refused(step["response"], error), []
         self._set(decision.timers)

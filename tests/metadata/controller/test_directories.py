@@ -16,7 +16,7 @@ from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 A, B = b"\x01" * 16, b"\x02" * 16
 TOPIC = b"t" * 16
@@ -115,7 +115,9 @@ def assign(state: MetadataImage, **fields: Any) -> Any:
         for directory, topic_id, numbers in rows
     ]
     given = {"broker_id": 1, "broker_epoch": 5, **fields}
-    return do_at_once(control(state).directories.assign(AssignReplicasToDirsRequest(directories=directories, **given)))
+    return run_to_completion(
+        control(state).directories.assign(AssignReplicasToDirsRequest(directories=directories, **given))
+    )
 
 
 def codes(decision: Any) -> list[int]:

@@ -15,7 +15,7 @@ from klamm.metadata.controller.elections import ELECTIONS_MAX, ElectionControl, 
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataDelta, MetadataImage
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 TOPIC = b"t" * 16
 SETTINGS = ElectionSettings(balance_interval_ms=300_000, unclean_interval_ms=60_000)
@@ -105,5 +105,5 @@ def test_the_timers_of_a_new_controller() -> None:
 
 def test_too_many_elections_for_one_request() -> None:
     with pytest.raises(KafkaError) as caught:
-        do_at_once(control(image(10_001)).elect_leaders(ElectLeadersRequest(topic_partitions=None)))
+        run_to_completion(control(image(10_001)).elect_leaders(ElectLeadersRequest(topic_partitions=None)))
     assert caught.value.code == errors.POLICY_VIOLATION

@@ -15,7 +15,7 @@ from klamm.metadata.controller.feature_levels import SAFE_DOWNGRADE, UNSAFE_DOWN
 from klamm.metadata.features import BOOTSTRAP, ELR_VERSION, SUPPORTED, VersionRange, default_levels
 from klamm.metadata.image.cluster import ControllerRegistration
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 Update = UpdateFeaturesRequest.FeatureUpdateKey
 WHOLE = "The update failed for all features since the following feature had an error: "
@@ -72,7 +72,7 @@ def decide(
         validate_only=validate_only,
     )
     control = FeatureControl(lambda: state, 1, static_configs, quorum or Quorum(), static_voters)
-    return do_at_once(control.update(request))
+    return run_to_completion(control.update(request))
 
 
 def written(decision: Any) -> list[tuple[str, int]]:

@@ -30,7 +30,7 @@ from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.record_codec import TYPES, record_version
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 LOG = Path(__file__).parents[2] / "data" / "controller_records" / "nodes.json"
 CLASSES = {cls.__name__: cls for cls in TYPES.values()}
@@ -144,7 +144,9 @@ class Guesses:
         asked = ElectLeadersRequest.TopicPartitions(topic=topic.name, partitions=[number])
         yield (
             "elect",
-            lambda: do_at_once(self.controller.elections.elect_leaders(ElectLeadersRequest(topic_partitions=[asked]))),
+            lambda: run_to_completion(
+                self.controller.elections.elect_leaders(ElectLeadersRequest(topic_partitions=[asked]))
+            ),
         )
         members = {*partition.isr, *partition.adding_replicas, *(change.isr or ())}
         for size in range(1, len(members) + 1):
@@ -155,7 +157,7 @@ class Guesses:
         row = AlterPartitionReassignmentsRequest.ReassignableTopic
         partitions = [row.ReassignablePartition(partition_index=number, replicas=replicas)]
         request = AlterPartitionReassignmentsRequest(topics=[row(name=name, partitions=partitions)])
-        return do_at_once(self.controller.reassignments.alter(request))
+        return run_to_completion(self.controller.reassignments.alter(request))
 
     def _assign(self, topic_id: bytes, number: int, broker_id: int, directory: bytes) -> Decision[Any, Message]:
         row = AssignReplicasToDirsRequest.DirectoryData
@@ -163,7 +165,7 @@ class Guesses:
         directories = [row(id=directory, topics=[row.TopicData(topic_id=topic_id, partitions=partitions)])]
         epoch = self.image.cluster.brokers[broker_id].broker_epoch
         request = AssignReplicasToDirsRequest(broker_id=broker_id, broker_epoch=epoch, directories=directories)
-        return do_at_once(self.controller.brokers.directories.assign(request))
+        return run_to_completion(self.controller.brokers.directories.assign(request))
 
     def _alter(self, change: m.PartitionChangeRecord, isr: tuple[int, ...]) -> Decision[Any, Message]:
         partition = self.image.topics.by_id[change.topic_id].partitions[change.partition_id]
@@ -183,7 +185,7 @@ class Guesses:
             broker_epoch=brokers[partition.leader].broker_epoch,
             topics=[row(topic_id=change.topic_id, partitions=[asked])],
         )
-        return do_at_once(self.controller.isr.alter_partition(request))
+        return run_to_completion(self.controller.isr.alter_partition(request))
 
 
 def explained(image: MetadataImage, ahead: list[tuple[int, int, Message]]) -> tuple[str, int]:

@@ -15,7 +15,7 @@ from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.controller.topics import TopicControl, TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 
 Topic = CreateTopicsRequest.CreatableTopic
 
@@ -24,10 +24,10 @@ class AtOnce(TopicControl):
     """Makes decisions at once, without steps."""
 
     def create_topics(self, request: CreateTopicsRequest) -> Any:
-        return do_at_once(super().create_topics(request))
+        return run_to_completion(super().create_topics(request))
 
     def create_partitions(self, request: CreatePartitionsRequest) -> Any:
-        return do_at_once(super().create_partitions(request))
+        return run_to_completion(super().create_partitions(request))
 
 
 def image(*brokers: m.RegisterBrokerRecord, more: Any = ()) -> MetadataImage:

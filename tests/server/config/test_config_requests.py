@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.broker import Broker
 from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE
 from klamm.server.config.config_requests import complete
@@ -22,7 +22,7 @@ def test_results_of_the_broker_need_no_controller() -> None:
     request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
     settled = Result(error_code=0, resource_type=BROKER_LOGGER_RESOURCE, resource_name="1")
     without_controller = Broker()
-    assert do_at_once(complete(without_controller, None, request, {0: settled})).responses == [settled]
+    assert run_to_completion(complete(without_controller, None, request, {0: settled})).responses == [settled]
 
 
 @pytest.mark.parametrize("node_id", [1, 2], ids=["the controller's node", "another node"])

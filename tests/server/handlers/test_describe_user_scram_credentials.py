@@ -11,7 +11,7 @@ from klamm.kproto import errors
 from klamm.kproto.formats.metadata_records import UserScramCredentialRecord
 from klamm.kproto.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers.describe_user_scram_credentials import handle
 
 
@@ -40,7 +40,7 @@ def test_users(asked: list[str] | None, expected: dict[str, Any]) -> None:
     row = DescribeUserScramCredentialsRequest.UserName
     request = DescribeUserScramCredentialsRequest(users=None if asked is None else [row(name=name) for name in asked])
     context: Any = None
-    response = do_at_once(handle(broker(("a", 2), ("b", 1), ("a", 1)), context, request))
+    response = run_to_completion(handle(broker(("a", 2), ("b", 1), ("a", 1)), context, request))
     found = {
         result.user: result.error_code or [(c.mechanism, c.iterations) for c in result.credential_infos]
         for result in response.results
@@ -51,5 +51,5 @@ def test_users(asked: list[str] | None, expected: dict[str, Any]) -> None:
 
 def test_nobody_has_credentials() -> None:
     context: Any = None
-    response = do_at_once(handle(broker(), context, DescribeUserScramCredentialsRequest(users=None)))
+    response = run_to_completion(handle(broker(), context, DescribeUserScramCredentialsRequest(users=None)))
     assert (response.error_code, response.results) == (errors.NONE, [])

@@ -17,7 +17,7 @@ from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.metadata.image.cluster import BrokerRegistration, ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
-from klamm.runtime.steps import Work, do_at_once
+from klamm.runtime.steps import Work, run_to_completion
 from klamm.server.broker import Broker
 from klamm.server.handlers import metadata
 from tests.sampling import sampled
@@ -80,7 +80,7 @@ def respond(node: Broker, version: int) -> Work[MetadataResponse]:
 
 def described(partitions: dict[int, PartitionRegistration], version: int) -> list[Partition]:
     """Return a topic's partitions as a client decodes them."""
-    raw = do_at_once(respond(broker_with(TopicImage("t", b"t" * 16, partitions)), version)).encode(version)
+    raw = run_to_completion(respond(broker_with(TopicImage("t", b"t" * 16, partitions)), version)).encode(version)
     response = MetadataResponse.decode(raw, version)
     assert response.encode(version) == raw
     [topic] = response.topics
@@ -164,7 +164,7 @@ def test_brokers_of_one_process_keep_their_own_topics(monkeypatch: pytest.Monkey
         broker_with(TopicImage("t", bytes([number] * 16), {0: registration(leader_epoch=number)})) for number in (1, 2)
     ]
     for node in (*nodes, *nodes):
-        do_at_once(respond(node, 12))
+        run_to_completion(respond(node, 12))
     first_time = len(encoded)
-    do_at_once(respond(nodes[0], 12))
+    run_to_completion(respond(nodes[0], 12))
     assert len(encoded) == first_time, "nothing is encoded again"

@@ -18,7 +18,7 @@ from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import produce
 from klamm.server.replication.partition import Partition
 from tests.log.conftest import LogHarness
@@ -93,7 +93,7 @@ class Served:
                 request, _ = ProduceRequest.decode_from(view, body_at, version)
                 response = produce.handle(self.broker, context, request)
                 if isinstance(response, Generator):
-                    response = do_at_once(response)
+                    response = run_to_completion(response)
             if isinstance(response, Reply):
                 resolved: list[Any] = []
                 response.then(resolved.append)

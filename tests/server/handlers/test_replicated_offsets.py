@@ -13,7 +13,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import delete_records, list_offsets
 from tests.server.replication.replication_harness import TOPIC, ReplicationHarness, batch
 
@@ -32,7 +32,7 @@ def delete(harness: ReplicationHarness, offset: int, timeout_ms: int) -> asyncio
     row = DeleteRecordsRequest.DeleteRecordsTopic
     asked = row.DeleteRecordsPartition(partition_index=0, offset=offset)
     request = DeleteRecordsRequest(topics=[row(name=TOPIC, partitions=[asked])], timeout_ms=timeout_ms)
-    answer: Any = do_at_once(
+    answer: Any = run_to_completion(
         delete_records.handle(harness[1].broker, harness[1].context(apis.DELETE_RECORDS, 2), request)
     )
     assert isinstance(answer, Reply)  # the response waits for the followers to delete too
@@ -91,7 +91,9 @@ def latest(harness: ReplicationHarness, version: int, timestamp: int = _LATEST) 
     row = ListOffsetsRequest.ListOffsetsTopic
     asked = row.ListOffsetsPartition(partition_index=0, current_leader_epoch=-1, timestamp=timestamp)
     request = ListOffsetsRequest(replica_id=-1, isolation_level=0, topics=[row(name=TOPIC, partitions=[asked])])
-    answer = do_at_once(list_offsets.handle(harness[2].broker, harness[2].context(apis.LIST_OFFSETS, version), request))
+    answer = run_to_completion(
+        list_offsets.handle(harness[2].broker, harness[2].context(apis.LIST_OFFSETS, version), request)
+    )
     result = answer.topics[0].partitions[0]
     return result.error_code, result.offset
 

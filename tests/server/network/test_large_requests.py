@@ -31,7 +31,7 @@ from klamm.kproto.messages.incremental_alter_configs import (
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Field, Message, Struct
 from klamm.runtime import steps
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.network import event_loop
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import Route, find_route
@@ -144,8 +144,8 @@ def ask(address: str, data: bytes) -> int:
 def warm_up(route: Route) -> None:
     """Compile the codecs, which happens once."""
     version = route.api.high
-    do_at_once(decode_in_steps(route.request, filled(route.request, version, ()).encode(version), 0, version))
-    do_at_once(encode_in_steps(route.response(), [], version))
+    run_to_completion(decode_in_steps(route.request, filled(route.request, version, ()).encode(version), 0, version))
+    run_to_completion(encode_in_steps(route.response(), [], version))
 
 
 @pytest.mark.parametrize(("kind", "key", "path"), CASES)

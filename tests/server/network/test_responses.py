@@ -11,7 +11,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.schema import Message
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.network import responses
 from klamm.server.network.responses import encode_long_response, encode_response
 from klamm.server.network.routes import Route, find_route
@@ -45,7 +45,7 @@ def body(chunks: Any) -> bytes:
 @pytest.mark.parametrize("count", [0, 1, 127, 128, 129, 50_000])
 def test_bytes_are_those_of_the_codec(groups: Route, count: int) -> None:
     response = described(count)
-    chunks = do_at_once(encode_long_response(response, groups, VERSION, 7, None))
+    chunks = run_to_completion(encode_long_response(response, groups, VERSION, 7, None))
     assert body(chunks) == response.encode(VERSION)
     assert len(chunks) <= 1 + count // 100
 
@@ -70,7 +70,7 @@ def test_records_are_not_copied_between_small_fields() -> None:
 
 def test_what_cannot_be_encoded_becomes_an_error(groups: Route, caplog: pytest.LogCaptureFixture) -> None:
     request = DescribeGroupsRequest(groups=["a", "b"])
-    chunks = do_at_once(encode_long_response(described(2, state="x" * 40_000), groups, VERSION, 7, request))
+    chunks = run_to_completion(encode_long_response(described(2, state="x" * 40_000), groups, VERSION, 7, request))
     rows = DescribeGroupsResponse.decode(body(chunks), VERSION).groups
     assert [(row.group_id, row.error_code) for row in rows] == [("a", -1), ("b", -1)]
     assert "DescribeGroups version 5: the response cannot be encoded" in caplog.text
@@ -79,7 +79,7 @@ def test_what_cannot_be_encoded_becomes_an_error(groups: Route, caplog: pytest.L
 def test_a_response_that_is_too_large_becomes_an_error(groups: Route, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(responses, "RESPONSE_BYTES_MAX", 1_000_000)
     request: Message = DescribeGroupsRequest(groups=["a"] * 9)
-    chunks = do_at_once(encode_long_response(described(100_000), groups, VERSION, 7, request))
+    chunks = run_to_completion(encode_long_response(described(100_000), groups, VERSION, 7, request))
     rows = DescribeGroupsResponse.decode(body(chunks), VERSION).groups
     assert [row.error_code for row in rows] == [errors.INVALID_REQUEST] * 9
 
@@ -87,4 +87,4 @@ def test_a_response_that_is_too_large_becomes_an_error(groups: Route, monkeypatc
 def test_an_error_that_cannot_be_encoded_either_closes_the_connection(groups: Route) -> None:
     request = DescribeGroupsRequest(groups=["x" * 40_000])
     with pytest.raises(ProtocolError):
-        do_at_once(encode_long_response(described(1, state="x" * 40_000), groups, VERSION, 7, request))
+        run_to_completion(encode_long_response(described(1, state="x" * 40_000), groups, VERSION, 7, request))

@@ -11,7 +11,7 @@ from klamm.kproto.messages.delete_groups import DeleteGroupsRequest, DeleteGroup
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.network.responses import encode_long_response
 from klamm.server.network.routes import find_route
 from klamm.server.network.split_requests import ELEMENTS_PER_STEP, handle_in_chunks
@@ -38,10 +38,10 @@ class Handler:
         version = self.api.high
         context = RequestContext(self.api.key, version, None, "", "", 1)
         handle = partial(self._handle, None, context)
-        response = do_at_once(handle_in_chunks(self.route, version, request, handle, is_wanted))
+        response = run_to_completion(handle_in_chunks(self.route, version, request, handle, is_wanted))
         if response is None:
             return None
-        chunks = do_at_once(encode_long_response(response, self.route, version, 1, request))
+        chunks = run_to_completion(encode_long_response(response, self.route, version, 1, request))
         return self.route.response.decode(b"".join(chunks)[9:], version)
 
 

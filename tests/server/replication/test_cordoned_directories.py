@@ -21,7 +21,7 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.controller.config_changes import SET
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import describe_log_dirs
 from klamm.server.node import Node
@@ -90,7 +90,7 @@ def places(node: Node, topic: str) -> list[str]:
 
 def described(node: Node) -> dict[str, bool]:
     context = RequestContext(apis.DESCRIBE_LOG_DIRS, 5, "c", "127.0.0.1", "PLAINTEXT", 1)
-    answer = do_at_once(describe_log_dirs.handle(node.broker, context, DescribeLogDirsRequest(topics=None)))
+    answer = run_to_completion(describe_log_dirs.handle(node.broker, context, DescribeLogDirsRequest(topics=None)))
     return {row.log_dir: row.is_cordoned for row in answer.results}
 
 

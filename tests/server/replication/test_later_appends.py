@@ -17,7 +17,7 @@ from klamm.kproto.request import RequestContext
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import produce
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.partition import Partition
@@ -57,7 +57,7 @@ class Served:
         request = ProduceRequest(acks=acks, timeout_ms=1000, topic_data=[topic])
         response: Any = produce.handle(self, RequestContext(0, 9, "me", "", "", 1), request)  # type: ignore[arg-type]
         if isinstance(response, Generator):
-            response = do_at_once(response)
+            response = run_to_completion(response)
         if len(batch) < LARGE_WRITE_BYTES:
             view[:] = bytes(len(view))  # simulate the buffer being reused for the next request
         if not isinstance(response, Reply):

@@ -19,7 +19,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import alter_replica_log_dirs, describe_log_dirs
 from klamm.server.quotas.replication_quota import ReplicationQuota
 from tests.server.replication.replication_harness import TOPIC_ID, LabBroker, ReplicationHarness, batch
@@ -37,7 +37,7 @@ def move(broker: LabBroker, path: str, topic: str = "t", index: int = 0) -> int:
     topics = [row.AlterReplicaLogDirTopic(name=topic, partitions=[index])]
     request = AlterReplicaLogDirsRequest(dirs=[row(path=path, topics=topics)])
     broker.broker.metadata = cast(MetadataNode, SimpleNamespace(image=broker.harness.image))
-    answer = do_at_once(
+    answer = run_to_completion(
         alter_replica_log_dirs.handle(broker.broker, broker.context(apis.ALTER_REPLICA_LOG_DIRS, 2), request)
     )
     return answer.results[0].partitions[0].error_code
@@ -112,7 +112,7 @@ async def test_a_move_is_described_and_cancelled(harness: ReplicationHarness) ->
     here = harness[1].log().log_dir.path
     first, second = (path for path in harness[1].dirs if path != here)
     assert move(harness[1], first) == errors.NONE
-    answer = do_at_once(
+    answer = run_to_completion(
         describe_log_dirs.handle(
             harness[1].broker, harness[1].context(apis.DESCRIBE_LOG_DIRS, 4), DescribeLogDirsRequest(topics=None)
         )
