@@ -278,14 +278,17 @@ async function main() {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
   context.setDefaultTimeout(20000);
   context.on("weberror", (event) => (result.error = `error in the page: ${event.error().message}`));
+  let failedRequests;
+  context.on("requestfailed", (request) => failedRequests.push(`${request.url()}: ${request.failure().errorText}`));
   const page = await context.newPage(); // one for all features, as each new one starts a process
   for (const [name, use] of Object.entries(features)) {
     const begun = Date.now();
     result = { name };
+    failedRequests = [];
     try {
       await use(page, (text) => page.getByText(text).first().waitFor());
     } catch (error) {
-      result.error = error.message;
+      result.error = [error.message, ...failedRequests].join("\n");
     }
     const file = `${folder}/${String(++number).padStart(2, "0")}-${name.split(/[:, ]/)[0]}`;
     if (looks || result.error) await page.screenshot({ path: `${file}.png` });
