@@ -9,12 +9,12 @@ from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.topics import log_sizes
 from klamm.console.errors import ConsoleError
 from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import in_parts
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.describe import DYNAMIC_TOPIC_CONFIG, describe_all, documentation_of
-from klamm.server.topic_creation import SCHEMAS_TOPIC
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Final
 
 from klamm.client.cluster import BROKER
 from klamm.handover import cordons, members, new_nodes
@@ -13,9 +12,8 @@ from klamm.handover.node_settings import INTERNAL_TOPICS
 from klamm.handover.options import KAFKA, KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy
 from klamm.metadata import features
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.system.humanize import duration_text, size_text
-
-_SCHEMAS: Final = "_schemas"
 
 
 def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:
@@ -26,7 +24,7 @@ def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:
     needs = f" (Kafka {members.release_of(level)} or newer)" if options.engine == KAFKA else ""
     others = [f"{name} {used}" for name, used in sorted(plan.levels.items()) if name != features.METADATA_VERSION]
     counts = Counter(partition.topic for partition in plan.state.partitions)
-    internal = [f"{name} ({counts[name]})" for name in (*INTERNAL_TOPICS, _SCHEMAS) if name in counts]
+    internal = [f"{name} ({counts[name]})" for name in (*INTERNAL_TOPICS, SCHEMAS_TOPIC) if name in counts]
     yield ""
     yield f"  feature levels   metadata.version {features.level_name(level)}{needs}, {', '.join(others)}"
     yield f"  internal topics  {', '.join(internal) or 'none yet'}"
@@ -89,7 +87,7 @@ def ending(plan: Plan, options: HandOverOptions, servers: str) -> list[str]:
         lines.append(
             "Its nodes keep running. Do not delete their folder, which has the data: " + str(options.directory)
         )
-    if any(partition.topic == _SCHEMAS for partition in plan.state.partitions):
+    if any(partition.topic == SCHEMAS_TOPIC for partition in plan.state.partitions):
         lines.append(_registry(options, servers))
     if plan.old and not features.is_unregistering_controllers_supported(plan.levels[features.METADATA_VERSION]):
         lines.append(
@@ -101,8 +99,11 @@ def ending(plan: Plan, options: HandOverOptions, servers: str) -> list[str]:
 
 def _registry(options: HandOverOptions, servers: str) -> str:
     if options.engine != KAFKA:
-        return f"The topic {_SCHEMAS} is served by klamm's Schema Registry (--registry) or by another, never by both."
+        return (
+            f"The topic {SCHEMAS_TOPIC} is served by klamm's Schema Registry (--registry) or by another, never by both."
+        )
     return (
-        f"klamm's Schema Registry has stopped. The topic {_SCHEMAS} has the format of Confluent's registry: start that "
-        f"with kafkastore.bootstrap.servers={servers}, and for TLS or SASL a client's settings with that prefix."
+        f"klamm's Schema Registry has stopped. The topic {SCHEMAS_TOPIC} has the format of Confluent's registry: "
+        f"start that with kafkastore.bootstrap.servers={servers}, and for TLS or SASL a client's settings with that "
+        "prefix."
     )

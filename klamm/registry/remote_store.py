@@ -16,6 +16,7 @@ from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, send_
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceRequest
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.registry.operations import Operations
 from klamm.registry.schema_store import WAIT_MS, size_error
 from klamm.registry.schemas_log import apply_record, next_batch, refusal
@@ -23,7 +24,6 @@ from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
 from klamm.server.cluster_client import ClusterClient
-from klamm.server.topic_creation import SCHEMAS_TOPIC
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

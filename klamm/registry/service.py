@@ -14,6 +14,7 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from klamm.metadata.controller.config_changes import SET
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.registry.api import RegistryApi, error_response
 from klamm.registry.errors import STORE_FAILED
@@ -25,7 +26,7 @@ from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.server.security.permissions import Operation, Resource, ResourceType
-from klamm.server.topic_creation import SCHEMAS_TOPIC, schemas_topic
+from klamm.server.topic_creation import schemas_topic
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:

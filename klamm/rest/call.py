@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.rest.errors import RestError, topic_not_found
 from klamm.rest.schema_values import SchemaValues
 from klamm.rest.values import Json, as_object
@@ -16,7 +17,6 @@ from klamm.server.cluster_client import context_of
 from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics, uncreatable_topics
-from klamm.server.topic_creation import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from klamm.http.message import Request

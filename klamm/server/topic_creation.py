@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.runtime.reply import Reply
 from klamm.server.network.controller_wait import ControllerWait
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -32,8 +33,6 @@ _INTERNAL: Final = {
         "share.coordinator.state.topic.replication.factor",
     ),
 }
-
-SCHEMAS_TOPIC: Final = "_schemas"
 
 _REPLICAS: Final = "default.replication.factor"
 _DELETED_MAX: Final = 10000

@@ -21,6 +21,7 @@ from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
@@ -544,7 +545,7 @@ class Cluster(Controls[Fault]):
 
         with self._client() as client:
             names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
-        return [name for name in names if name != "_schemas" or "registry" not in self._brokers[0].urls]
+        return [name for name in names if name != SCHEMAS_TOPIC or "registry" not in self._brokers[0].urls]
 
     def leader(self, topic: str, partition: int = 0) -> int:
         """Return the node id of a partition's leader, or -1 if it has none.

@@ -19,10 +19,10 @@ from klamm.http.cors import OriginPolicy
 from klamm.http.message import Request
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.registry.service import RegistryService
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpPort
-from klamm.server.topic_creation import SCHEMAS_TOPIC
 from tests.sim import nodes
 from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_history import Violation

@@ -31,6 +31,7 @@ from klamm.control.seeding import create_seed
 from klamm.control.topics import DeletedTopics
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.runtime.steps import Work
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
@@ -198,5 +199,5 @@ def _check_aware(context: NodeContext, held_ms: float) -> None:
 
 def _finish(context: NodeContext) -> None:
     context.broker.groups.events.clear()
-    if "registry" in context.services and "_schemas" not in context.broker.metadata.image.topics.by_name:
+    if "registry" in context.services and SCHEMAS_TOPIC not in context.broker.metadata.image.topics.by_name:
         raise NotYet("the Schema Registry has no topic")

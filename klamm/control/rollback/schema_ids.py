@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from klamm.control.errors import NotYet
-from klamm.server.topic_creation import SCHEMAS_TOPIC
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall

@@ -14,11 +14,13 @@ if TYPE_CHECKING:
 
 NAME_LENGTH_MAX = 249
 CLUSTER_METADATA = "__cluster_metadata"
+SCHEMAS_TOPIC = "_schemas"
+"""The topic in which the Schema Registry stores schemas."""
 IGNORES_CASE = "klamm.ignores.case"
 """The name of a pseudo-feature that a broker lists in its registration if one of its log directories is
 case-insensitive. Its level is always 0.
 """
-_RESERVED = (CLUSTER_METADATA, "__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
+_RESERVED = (CLUSTER_METADATA, "__consumer_offsets", "__transaction_state", "__share_group_state", SCHEMAS_TOPIC)
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")
 
 
