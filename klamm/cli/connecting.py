@@ -13,7 +13,7 @@ from typing import Final
 from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.server.config.addresses import Address, address_text, parse_address
+from klamm.system.addresses import Address, address_text, parse_address
 
 DEFAULT_SERVER: Final = "127.0.0.1:9092"
 SERVER_VARIABLE: Final = "KLAMM_BOOTSTRAP_SERVER"

@@ -9,7 +9,7 @@ from klamm.cli.client_access import OPEN, ClientSecurity
 from klamm.cli.connecting import PAUSE_S, access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
 from klamm.client.blocking import Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.server.config.addresses import Address
+from klamm.system.addresses import Address
 
 _TRY_S = 5.0
 """The timeout for one attempt. A port proxy can accept a connection long before the broker starts, and never respond.

@@ -19,7 +19,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.launch.child import NodeProcess
-    from klamm.server.config.addresses import Address
+    from klamm.system.addresses import Address
 
 RECOVERY_TIMEOUT_S: Final = 600.0
 """How long to wait for replicas to catch up after a node's restart."""

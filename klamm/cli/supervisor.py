@@ -24,9 +24,9 @@ from klamm.launch.directories import STATE_FILE
 from klamm.launch.plan import ClusterPlan
 from klamm.launch.runner import NodeExited, Runner
 from klamm.runtime.tasks import spawn
-from klamm.server.config.addresses import parse_address
 from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import processes
+from klamm.system.addresses import parse_address
 
 RESTART_DELAY_S: Final = 0.5
 RESTART_DELAY_MAX_S: Final = 30.0

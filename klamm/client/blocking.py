@@ -30,6 +30,7 @@ from klamm.kproto.catalog import message_class
 from klamm.kproto.codec_writer import UnsupportedField
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     import ssl
@@ -163,10 +164,7 @@ class Client:
         rows = [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
         request = MetadataRequest(topics=rows, allow_auto_topic_creation=is_creating)
         response: MetadataResponse = self._send(Send(ANY_BROKER, request))
-        self._brokers = {
-            row.node_id: f"[{row.host}]:{row.port}" if ":" in row.host else f"{row.host}:{row.port}"
-            for row in response.brokers
-        }
+        self._brokers = {row.node_id: address_text(row.host, row.port) for row in response.brokers}
         return response
 
     def versions(self, broker_id: int) -> Mapping[int, tuple[int, int]]:

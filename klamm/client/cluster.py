@@ -15,6 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, ReplicaState
 from klamm.kproto.uuids import uuid_text
+from klamm.system.addresses import address_text
 
 SILENT_MS: Final = 10_000
 """A voter that has not fetched for this long is considered down. Running voters fetch twice a second."""
@@ -187,7 +188,7 @@ def describe_quorum() -> Operation[Quorum]:
         [_quorum_replica(row, leader) for row in partition.current_voters],
         [_quorum_replica(row, leader) for row in partition.observers],
         {
-            node.node_id: f"{node.listeners[0].host}:{node.listeners[0].port}"
+            node.node_id: address_text(node.listeners[0].host, node.listeners[0].port)
             for node in response.nodes
             if node.listeners
         },
@@ -217,7 +218,7 @@ def _quorum_replica(row: ReplicaState, leader: ReplicaState | None) -> QuorumRep
 
 def _nodes(cluster: DescribeClusterResponse, quorum: Quorum, partitions: list[PartitionState]) -> list[NodeState]:
     nodes = {
-        row.broker_id: NodeState(row.broker_id, f"{row.host}:{row.port}", [BROKER], row.rack, row.is_fenced)
+        row.broker_id: NodeState(row.broker_id, address_text(row.host, row.port), [BROKER], row.rack, row.is_fenced)
         for row in cluster.brokers
     }
     for voter in quorum.voters:

@@ -14,8 +14,8 @@ from klamm.console.errors import ConsoleError, for_page
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import in_parts
 from klamm.server.config import definitions
-from klamm.server.config.addresses import address_text
 from klamm.server.config.describe import documentation_of
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from klamm.kproto.release import KAFKA_RELEASE
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -26,7 +27,7 @@ def overview(cluster: Cluster, has_registry: bool) -> dict[str, Any]:
                 "id": each.broker_id,
                 "active": each.is_active,
                 "rack": each.rack,
-                "listeners": {name: f"{end.host}:{end.port}" for name, end in each.listeners.items()},
+                "listeners": {name: address_text(end.host, end.port) for name, end in each.listeners.items()},
             }
             for each in image.cluster.brokers.values()
         ],

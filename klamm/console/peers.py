@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
-    from klamm.server.config.addresses import Address
+    from klamm.system.addresses import Address
 
 _TIMEOUT_MS: Final = 2000.0
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
     from klamm.server.broker import Broker
-    from klamm.server.config.addresses import Address
+    from klamm.system.addresses import Address
 
 
 log = logging.getLogger(__name__)

@@ -26,12 +26,12 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import ANONYMOUS
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN, Work, waited
-from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import authorizer_settings
 from klamm.server.config.listener_settings import ListenerSettings
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.http_services import HttpService, http_listener, requires_authentication
 from klamm.server.security.permissions import authorizer_of
+from klamm.system.addresses import Address, address_text
 from klamm.system.tcp import LOOPBACK_HOSTS
 from klamm.system.text_files import decode_text
 

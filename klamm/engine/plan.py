@@ -21,11 +21,11 @@ from klamm.log.disk.disk import RealDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.presets.preset import Preset, parse_kinds, preset, with_node_listeners
 from klamm.runtime.entropy import SystemEntropy
-from klamm.server.config.addresses import Address
 from klamm.server.config.sources.local_cluster import LocalNode, node_ids, refuse_reserved, settings_of
 from klamm.server.config.sources.profiles import DEFAULT_HOST, KAFKA, PROFILES, TEST
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import VARIABLE, new_secret
+from klamm.system.addresses import Address
 from klamm.tuples import NamedTuple
 
 _OPEN: Final = Preset("PLAINTEXT", "", {}, None, has_client_certificate=False)

@@ -15,12 +15,12 @@ from klamm.launch.own_files import json_object
 from klamm.launch.settings_sources import read_properties
 from klamm.log.disk.disk import RealDisk
 from klamm.presets.secure_folder import write_private
-from klamm.server.config.addresses import Address, address_text, parse_address
 from klamm.server.config.authorizer_settings import SUPER_USERS
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.properties import escape_for_java
 from klamm.server.config.values import split_list
+from klamm.system.addresses import Address, address_text, parse_address
 
 BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
 _INDEX: Final = "hand-over.json"

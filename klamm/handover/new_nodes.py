@@ -22,14 +22,13 @@ from klamm.handover.node_settings import NODE_IDENTITY, Settings, inherited
 from klamm.handover.options import KAFKA, HandOverOptions, NewNode, TargetCluster
 from klamm.kproto.errors import KafkaError
 from klamm.launch.ports import is_free
-from klamm.server.config.addresses import PORT_MAX, Address, address_text, parse_address
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.definitions import UnknownConfigError
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError, split_list
-from klamm.system.addresses import split_address
+from klamm.system.addresses import PORT_MAX, Address, address_text, parse_address, split_address
 from klamm.system.machine_name import machine_name
 from klamm.system.tcp import LOOPBACK_HOSTS
 

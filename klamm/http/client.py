@@ -10,6 +10,7 @@ import h11
 from klamm.http.message import Request, Response
 from klamm.runtime.reply import Reply
 from klamm.runtime.tasks import spawn
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,7 +37,7 @@ class HttpClient:
     def send(self, host: str, port: int, request: Request) -> Reply[Response]:
         """Send the request. The reply resolves with the response, or with an OSError."""
         request = request._replace(headers={**self._headers, **request.headers})
-        exchange = _Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", request)
+        exchange = _Exchange(address_text(host, port), request)
         timer = self._clock.call_later(self._timeout_ms, exchange.time_out)
         exchange.reply.then(lambda _: timer.cancel())
         connect_timer = self._clock.call_later(CONNECT_MS, exchange.require_connection)

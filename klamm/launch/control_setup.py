@@ -14,8 +14,8 @@ from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.addresses import Address
 from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.system.addresses import Address
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -31,13 +31,13 @@ from klamm.metadata.raft.history import QuorumHistory, quorum_records
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR, StorageError
-from klamm.server.config.addresses import parse_voters
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.sources.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
+from klamm.system.addresses import address_text, parse_voters
 from klamm.system.paths import absolute
 from klamm.tuples import NamedTuple
 
@@ -225,7 +225,7 @@ class ClusterDirectory:
         """Return whether a voter belongs to this directory. Users can add other voters, such as Kafka controllers."""
         texts = [node.settings.get("controller.quorum.bootstrap.servers", "") for node in self._nodes.values()]
         addresses = set(",".join(texts).split(",")) - {""}
-        is_listed = any(f"{endpoint.host}:{endpoint.port}" in addresses for endpoint in voter.endpoints)
+        is_listed = any(address_text(endpoint.host, endpoint.port) in addresses for endpoint in voter.endpoints)
         return is_listed or not addresses or self._is_intact(voter)
 
     def _refuse_to_replace(self, name: str, klamms: bytes) -> None:

@@ -14,7 +14,7 @@ import sys
 from typing import Final
 
 from klamm.log.disk.disk import RealDisk
-from klamm.server.config.addresses import PORT_MAX
+from klamm.system.addresses import PORT_MAX
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host

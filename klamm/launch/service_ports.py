@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from klamm.launch.spec import SERVICE_PORTS, SHARED
-from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import Address, address_text
 
 if TYPE_CHECKING:
     from klamm.launch.ports import Ports

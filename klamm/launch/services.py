@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.launch.service_ports import first_ports
 from klamm.launch.spec import SHARED
-from klamm.server.config.addresses import Address, parse_voters
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import Address, parse_voters
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from klamm.server.config.addresses import PORT_MAX, Address, parse_address
 from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES, TEST
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import PORT_MAX, Address, parse_address
 from klamm.tuples import NamedTuple
 
 DEFAULT_DATA_DIR: Final = "klamm-data"

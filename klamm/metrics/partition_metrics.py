@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.metrics.page import labels
 from klamm.runtime.steps import Work, in_parts
-from klamm.server.config.addresses import address_text
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog

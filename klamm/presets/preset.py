@@ -9,12 +9,12 @@ from typing import Final
 
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import CertificateFiles, certificates
-from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import only_for_nodes
+from klamm.system.addresses import Address, address_text
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)

@@ -14,8 +14,8 @@ from klamm.http.message import Response
 from klamm.http.server import HttpServer
 from klamm.kproto.request import LOOPBACK
 from klamm.presets.secure_folder import refuse_foreign, write_private
-from klamm.server.config.addresses import address_text
 from klamm.server.config.sources.client_listener import advertised_host
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.http.message import Request

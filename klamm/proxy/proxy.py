@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
 from klamm.kproto.message_summary import TopicNames
 from klamm.proxy.link import Link
+from klamm.system.addresses import address_text
 from klamm.system.tcp import seen_from
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ class Proxy:
     def address(self) -> str:
         """The bootstrap address for clients on this machine."""
         host = self._listen[0]
-        return f"{'127.0.0.1' if host in _ANY_HOST else host}:{self.port}"
+        return address_text("127.0.0.1" if host in _ANY_HOST else host, self.port)
 
     @property
     def node_ports(self) -> dict[Address, int]:

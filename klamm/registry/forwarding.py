@@ -11,8 +11,8 @@ from klamm.http.message import Handler, Request, Response
 from klamm.registry.api import error_response
 from klamm.registry.errors import FORWARDING_FAILED, NO_PRIMARY
 from klamm.runtime.reply import Reply
-from klamm.server.config.addresses import Address
 from klamm.server.security.node_secret import VARIABLE
+from klamm.system.addresses import Address
 
 if TYPE_CHECKING:
     from klamm.http.client import HttpClient

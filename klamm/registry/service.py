@@ -22,11 +22,11 @@ from klamm.registry.forwarding import FORWARDED, HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
 from klamm.registry.schema_store import SchemaStore
 from klamm.runtime.reply import Reply
-from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 from klamm.server.topic_creation import schemas_topic
+from klamm.system.addresses import Address
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:

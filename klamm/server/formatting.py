@@ -15,9 +15,9 @@ from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
-from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.sources.profiles import CONTROLLER
+from klamm.system.addresses import parse_address
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

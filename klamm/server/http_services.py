@@ -12,11 +12,11 @@ from klamm.http.message import Handler, Request, Response, Step, pipeline, text_
 from klamm.http.server import HttpServer
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Work, waited
-from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
+from klamm.system.addresses import Address, address_text
 
 if TYPE_CHECKING:
     from klamm.http.cors import OriginPolicy

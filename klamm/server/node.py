@@ -34,7 +34,6 @@ from klamm.server.broker_services import (
     ShareService,
     coordinator_services,
 )
-from klamm.server.config.addresses import address_text
 from klamm.server.config.config_rules import ServerConfigRules
 from klamm.server.config.node_settings import controller_endpoints, is_standalone, metadata_settings, needs_machine_name
 from klamm.server.config.settings import Settings
@@ -48,6 +47,7 @@ from klamm.server.quotas.service import ClientQuotaService
 from klamm.server.security.acl_changes import AclChanges
 from klamm.server.security.outgoing import channels_to_brokers, channels_to_controllers
 from klamm.server.start_watch import StartupWatch, no_leader
+from klamm.system.addresses import address_text
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:

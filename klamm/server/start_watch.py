@@ -6,6 +6,8 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from klamm.system.addresses import address_text
+
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
     from klamm.server.config.broker_config import BrokerConfig
@@ -38,7 +40,7 @@ def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
     """Return a message saying that the quorum has no leader, with a hint on how to fix it."""
     servers = config.quorum_bootstrap_servers or tuple(config.quorum_voters.values())
     # Port 0 means this node, see sources/profiles.py.
-    addresses = ", ".join(f"{server.host}:{server.port}" for server in servers if server.port)
+    addresses = ", ".join(address_text(server.host, server.port) for server in servers if server.port)
     text = "no leader of the metadata quorum is known" + (f" at {addresses}" if addresses else "")
     if len(voter_ids) > 1:
         text += f"; a majority of the controllers {', '.join(map(str, voter_ids))} must be running"

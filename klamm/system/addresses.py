@@ -1,9 +1,59 @@
-"""Splits `host:port` strings, for clients and tools. Kafka's stricter grammar is in `server/config/addresses.py`."""
+"""Formats and parses addresses: host:port, and id@host:port for quorum voters.
+
+The `parse_` functions are for settings and follow Kafka's grammar (`Utils.HOST_PORT_PATTERN`): an optional scheme, and
+IPv6 addresses in brackets. Hosts are not resolved.
+"""
 
 from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from klamm.tuples import NamedTuple
+
+_HOST_PORT: Final = r"(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
+_HOST: Final = r"[0-9a-zA-Z\-%._:]*"
+PORT_MAX: Final = 65535
+
+
+class Address(NamedTuple):
+    host: str
+    port: int
+
+
+def address_text(host: str, port: int | str) -> str:
+    """Format an address as `host:port`, with brackets around an IPv6 address."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def split_address(text: str) -> tuple[str, int]:
     """Return the host and port of "host:9092" or "[::1]:9092". Raises ValueError if the port is not a number."""
     host, _, port = text.rpartition(":")
     return host.strip("[]"), int(port)
+
+
+def parse_address(text: str) -> Address | None:
+    """Parse `host:port`. Return None if it is invalid."""
+    match = re.fullmatch(_HOST_PORT, text)
+    if match is None:
+        return None
+    port = int(match[2])
+    return Address(match[1], port) if port <= PORT_MAX else None
+
+
+def is_host(text: str) -> bool:
+    """Return whether `text` contains only characters that are allowed in host names and IP addresses."""
+    return re.fullmatch(_HOST, text) is not None
+
+
+def parse_voters(entries: Iterable[str]) -> dict[int, Address] | None:
+    """Parse the `id@host:port` entries of controller.quorum.voters. Return None if any entry is invalid."""
+    voters: dict[int, Address] = {}
+    for entry in entries:
+        node_id, separator, rest = entry.partition("@")
+        address = parse_address(rest)
+        if not separator or address is None or re.fullmatch(r"[+-]?[0-9]+", node_id, re.ASCII) is None:
+            return None
+        voters[int(node_id)] = address
+    return voters

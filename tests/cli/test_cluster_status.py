@@ -54,8 +54,9 @@ class Answers:
     102 has not fetched for a minute, and broker 9 has replicas but is not registered.
     """
 
-    def __init__(self, *, is_old: bool = False) -> None:
+    def __init__(self, *, is_old: bool = False, hosts: tuple[str, str] = ("h", "c")) -> None:
         self.is_old = is_old
+        self.broker_host, self.controller_host = hosts
         self.cursors: list[Any] = []
 
     def answer(self, request: Message) -> Message | KafkaError:
@@ -64,7 +65,8 @@ class Answers:
                 return KafkaError(errors.UNSUPPORTED_VERSION)
             described = DescribeClusterResponse.DescribeClusterBroker
             brokers = [
-                described(broker_id=n, host="h", port=9090 + n, rack=f"r{n}", is_fenced=n == 3) for n in (1, 2, 3)
+                described(broker_id=n, host=self.broker_host, port=9090 + n, rack=f"r{n}", is_fenced=n == 3)
+                for n in (1, 2, 3)
             ]
             return DescribeClusterResponse(throttle_time_ms=0, error_code=0, cluster_id="abc", brokers=brokers)
         if isinstance(request, DescribeQuorumRequest):
@@ -80,7 +82,7 @@ class Answers:
             observers=[replica(2, 500, NOW_MS - 100), replica(103, 500, NOW_MS - 100)],
         )  # fmt: skip
         node = DescribeQuorumResponse.Node
-        listeners = [node.Listener(name="CONTROLLER", host="c", port=9101)]
+        listeners = [node.Listener(name="CONTROLLER", host=self.controller_host, port=9101)]
         return DescribeQuorumResponse(
             error_code=0,
             topics=[data(topic_name="__cluster_metadata", partitions=[partition])],
@@ -113,6 +115,11 @@ def shown(state: ClusterState) -> str:
     output = io.StringIO()
     show(Console(file=output, width=160, highlight=False), state)
     return output.getvalue()
+
+
+def test_ipv6_addresses_have_brackets() -> None:
+    addresses = {node.node_id: node.address for node in state_of(Answers(hosts=("::1", "fd00::2"))).nodes}
+    assert (addresses[2], addresses[101]) == ("[::1]:9092", "[fd00::2]:9101")
 
 
 def test_what_a_cluster_tells() -> None:

@@ -38,8 +38,8 @@ from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.addresses import Address
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import Address
 from klamm.testing import Cluster
 from tests.cli.test_start_command import run_here, started
 

@@ -12,7 +12,7 @@ from klamm.http.message import Request, Response
 from klamm.registry.api import error_response
 from klamm.registry.forwarding import ABSENT_MS, HERE, RETRY_MS, WAIT_MS, Forwarding
 from klamm.runtime.reply import Reply
-from klamm.server.config.addresses import Address
+from klamm.system.addresses import Address
 from tests.clock import FakeClock
 
 OTHER = Address("other", 8081)

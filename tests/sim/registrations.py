@@ -21,8 +21,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.registry.service import RegistryService
-from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpPort
+from klamm.system.addresses import Address
 from tests.sim import nodes
 from tests.sim.sim_client import Client, RetriableFailure
 from tests.sim.sim_history import Violation

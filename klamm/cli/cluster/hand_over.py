@@ -14,7 +14,7 @@ from klamm.cli.cluster import new_node_options
 from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, plain, report, seconds
 from klamm.client.blocking import Client, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.server.config.addresses import address_text
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.handover.options import HandOverOptions

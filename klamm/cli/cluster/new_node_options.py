@@ -111,8 +111,8 @@ def _check(args: argparse.Namespace) -> None:
 
 
 def _hosts(text: str | None) -> list[str]:
-    from klamm.server.config.addresses import is_host
     from klamm.server.config.listeners import ANY_HOST
+    from klamm.system.addresses import is_host
 
     hosts = [] if text is None else [each.strip().strip("[]") for each in text.split(",")]
     for host in hosts:

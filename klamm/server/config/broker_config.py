@@ -15,7 +15,6 @@ from types import MappingProxyType
 from typing import Final, cast
 
 from klamm.server.config import broker_rules, third_party
-from klamm.server.config.addresses import Address, parse_address, parse_voters
 from klamm.server.config.definitions import BROKER, definitions, unknown
 from klamm.server.config.keys import REQUIRED, ConfigKey, Required, Value
 from klamm.server.config.layers import HIDDEN_BY, Layers, first_with_unit
@@ -35,6 +34,7 @@ from klamm.server.config.sources.properties import Property
 from klamm.server.config.sources.system_properties import not_applied, system_properties
 from klamm.server.config.unsupported import refuse_unsupported
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
+from klamm.system.addresses import Address, parse_address, parse_voters
 from klamm.system.paths import absolute
 
 # BrokerConfig has methods named `int` and `bool`, which shadow the built-in types in the class's annotations.

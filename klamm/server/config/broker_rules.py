@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from klamm.server.config import no_effect
-from klamm.server.config.addresses import is_host
 from klamm.server.config.authorizer_settings import authorizer_settings, authorizer_warning
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.layers import inherited_values
@@ -17,6 +16,7 @@ from klamm.server.config.resource_rules import check_tiered_retention
 from klamm.server.config.setting import DYNAMIC, PROFILE
 from klamm.server.config.unsupported import UnsupportedSettingError, refusals
 from klamm.server.config.values import REQUIREMENT, ConfigError
+from klamm.system.addresses import is_host
 
 if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig

@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
-from klamm.server.config.addresses import PORT_MAX, parse_voters
 from klamm.server.config.keys import Value
 from klamm.server.config.values import REQUIREMENT, ConfigError, split_list
+from klamm.system.addresses import PORT_MAX, address_text, parse_voters
 from klamm.tuples import NamedTuple
 
 _ENDPOINT: Final = r"(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
@@ -43,8 +43,7 @@ class Endpoint(NamedTuple):
     security_protocol: str
 
     def __str__(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.name}://{host}:{self.port}"
+        return f"{self.name}://{address_text(self.host, self.port)}"
 
 
 class Listeners(NamedTuple):

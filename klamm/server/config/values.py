@@ -9,7 +9,6 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from klamm.server.config.addresses import parse_address, parse_voters
 from klamm.server.config.keys import (
     BOOLEAN,
     BOOTSTRAP_SERVERS,
@@ -31,6 +30,7 @@ from klamm.server.config.keys import (
     Rule,
     Value,
 )
+from klamm.system.addresses import parse_address, parse_voters
 
 HIDDEN: Final = "[hidden]"
 REQUIREMENT: Final = "requirement failed: "

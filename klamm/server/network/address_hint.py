@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
 from klamm.metadata.image.topics import TopicImage
-from klamm.server.config.addresses import address_text
 from klamm.server.replication.current_leader import address_of
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext

@@ -14,7 +14,6 @@ from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.runtime.steps import Scope
 from klamm.runtime.tasks import spawn
-from klamm.server.config.addresses import address_text
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
 from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
 from klamm.server.config.node_settings import has_other_machines, names_a_machine
@@ -28,6 +27,7 @@ from klamm.server.network.memory import RequestMemory
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
+from klamm.system.addresses import address_text
 from klamm.system.tcp import ExactHost
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
+from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
 
 
@@ -18,8 +19,7 @@ class _Entry(NamedTuple):
     port: str
 
     def __str__(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.name}://{host}:{self.port}"
+        return f"{self.name}://{address_text(self.host, self.port)}"
 
 
 def with_address(settings: Mapping[str, str], host: str | None, port: int | None) -> dict[str, str]:

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from klamm.server.config.addresses import address_text
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.profiles import CONTROLLER, DEFAULT_HOST
 from klamm.server.config.values import ConfigError
+from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
 
 CONTROLLER_ID_FIRST: Final = 101
