@@ -130,6 +130,8 @@ def main():
     for source in subject["sources"]:
         import_module(source.removesuffix(".py").replace("/", "."))
     mutants = [mutant for source in sources for mutant in mutants_of(source)]
+    if stale := left - {mutant.name for mutant in mutants}:
+        parser.error(f"{file.name} lists mutants that no longer exist:\n" + "\n".join(sorted(stale)))
     if options.only:
         named = {line.partition("  ")[2] for line in options.only.read_text().splitlines()}
         mutants = [mutant for mutant in mutants if mutant.name in named]
