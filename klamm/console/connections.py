@@ -8,8 +8,7 @@ from urllib.parse import urlencode
 
 from klamm.coordinators.groups.waiting_members import WaitingGroup, waiting_groups
 from klamm.kproto import apis
-from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.server.handlers.api_versions import client_software
 
 if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
@@ -25,7 +24,6 @@ Json = dict[str, Any]
 ROWS_MAX: Final = 1000
 _PER_STEP: Final = 50
 _LISTED: Final = 5
-_SOFTWARE_SINCE: Final = 3  # KIP-511
 _WATCHED_MS: Final = 10_000.0
 
 
@@ -96,7 +94,7 @@ class Connections:
             "listener": listener,
             "client": ", ".join(sorted(clients - {""})),
             "host": connection.client_host,
-            "software": software_of(connection.greeting),
+            "software": " ".join(client_software(connection.greeting)).strip(),
             "apis": sorted(apis.APIS[key].name for key in connection.known_headers if key in apis.APIS),
             "idle_ms": max(round(idle_ms), 0),
             "waiting": waiting,
@@ -162,14 +160,3 @@ def _group_reason(api_key: int, connection: Connection, groups: list[WaitingGrou
                 return f"the end of the initial delay of group {group.group_id}"
             return f"{names} to {'rejoin' if group.is_joining else 'assign the partitions of'} group {group.group_id}"
     return ""
-
-
-def software_of(greeting: tuple[int, bytes] | None) -> str:
-    """Return a client's software name and version. `greeting` is the version and body of its ApiVersions request."""
-    if greeting is None or greeting[0] < _SOFTWARE_SINCE:
-        return ""
-    try:
-        request = ApiVersionsRequest.decode_from(greeting[1], 0, greeting[0])[0]
-    except (KafkaError, ProtocolError):
-        return ""
-    return f"{request.client_software_name} {request.client_software_version}".strip()

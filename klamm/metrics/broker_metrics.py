@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.kproto.errors import ProtocolError
-from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.metadata.image.partition import RECOVERING
 from klamm.metrics.page import Sample, labels
 from klamm.metrics.rates import QUANTILES, quantile
 from klamm.metrics.request_samples import request_names
 from klamm.metrics.topic_traffic import COLUMNS, TopicTraffic
 from klamm.runtime.steps import Work, in_parts
+from klamm.server.handlers.api_versions import client_software
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
 
 _RUNNING: Final = 3
 _CONNECTIONS_PER_STEP: Final = 100
-_UNKNOWN: Final = ("unknown", "unknown")
 
 
 class BrokerMetrics:
@@ -195,16 +193,7 @@ def _count_software(listener: Listener, counts: dict[tuple[str, str, str], int])
         for connection in part:
             greetings[connection.greeting] = greetings.get(connection.greeting, 0) + 1
         for greeting, count in greetings.items():
-            key = (listener.name, *_software(greeting))
+            name, version = client_software(greeting)
+            key = (listener.name, name or "unknown", version or "unknown")
             counts[key] = counts.get(key, 0) + count
         yield
-
-
-def _software(greeting: tuple[int, bytes] | None) -> tuple[str, str]:
-    if greeting is None or greeting[0] < 3:
-        return _UNKNOWN
-    try:
-        request = ApiVersionsRequest.decode_from(memoryview(greeting[1]), 0, greeting[0])[0]
-    except ProtocolError:
-        return _UNKNOWN
-    return request.client_software_name or "unknown", request.client_software_version or "unknown"

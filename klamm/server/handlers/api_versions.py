@@ -22,7 +22,7 @@ from typing import Final
 
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import Api
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.request import RequestContext
 from klamm.metadata.features import ASKING_SOFTWARE, KLAMM_FEATURE, KRAFT_VERSION, SUPPORTED, TRANSACTION_VERSION
@@ -30,6 +30,7 @@ from klamm.server.broker import Broker
 from klamm.server.network.api_table import served_apis
 
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
+_SOFTWARE_SINCE: Final = 3
 _PRODUCE_LOW: Final = 0  # Kafka advertises 0, because librdkafka infers compression support from it
 _TRANSACTIONS_V2: Final = {apis.PRODUCE: 12, apis.END_TXN: 5, apis.TXN_OFFSET_COMMIT: 5}
 
@@ -119,3 +120,17 @@ def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, l
         for name, level in levels.items()
         if name != left_out
     ]
+
+
+def client_software(greeting: tuple[int, bytes] | None) -> tuple[str, str]:
+    """Return the name and version of a client's software, or two empty strings if the client did not send them.
+
+    `greeting` is the API version and the body of the client's ApiVersions request.
+    """
+    if greeting is None or greeting[0] < _SOFTWARE_SINCE:
+        return "", ""
+    try:
+        request = ApiVersionsRequest.decode_from(greeting[1], 0, greeting[0])[0]
+    except (KafkaError, ProtocolError):
+        return "", ""
+    return request.client_software_name, request.client_software_version
