@@ -182,6 +182,11 @@ class ControlCall:
         self.missing: NotYet | None = None
 
     @property
+    def remaining_ms(self) -> float:
+        """The time until the call's deadline."""
+        return self._deadline_ms - self.cluster.clock.monotonic_ms()
+
+    @property
     def running(self) -> list[ControlledNode]:
         return [node for node in self.cluster.nodes.values() if node.is_ready]
 

@@ -1,5 +1,6 @@
 """`reset` returns to the state after the start, with clients connected."""
 
+import asyncio
 import json
 import threading
 import time
@@ -30,6 +31,8 @@ from confluent_kafka.admin import (
 from compat.harness.waiting import wait_until
 from klamm.client import quotas, topics
 from klamm.client.blocking import Client
+from klamm.control.call import ControlCall
+from klamm.control.rollback.reset import _await_assignments
 from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
 from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -42,6 +45,7 @@ from klamm.log.state_machine import Decision
 from klamm.runtime.steps import waited
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.clock import FakeClock
 from tests.control.members import cluster_id_of, member, produce, producer_of
 from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import join
@@ -346,6 +350,19 @@ def test_a_member_that_has_rejoined_gets_time_for_its_assignment():
             resetting.result(0.5)
         assert member.sync() == "NONE"
         assert resetting.result(30)["deleted"]["groups"] == [world.name]
+
+
+@pytest.mark.parametrize("remaining_ms", [0, 400, 20_000])
+async def test_the_wait_for_assignments_ends_before_the_reset_times_out(remaining_ms):
+    clock = FakeClock()
+    call = ControlCall(mock.Mock(clock=clock), 30)
+    call.run_on_brokers = mock.AsyncMock(return_value=[True])  # a member never sends its SyncGroup
+    clock.advance(30_000 - remaining_ms)  # the earlier steps took this long
+    waiting = asyncio.ensure_future(_await_assignments(call))
+    while not (await asyncio.wait([waiting], timeout=0))[0]:
+        clock.advance(5)
+    waiting.result()
+    assert call.remaining_ms >= remaining_ms / 2 - 20
 
 
 def test_a_member_whose_process_has_ended_is_not_waited_for():

@@ -68,10 +68,11 @@ async def _await_assignments(call: ControlCall) -> None:
     """Give the members that have rejoined a few seconds to complete their rebalance.
 
     kafkajs cannot compute an assignment while its topic is missing. It keeps fetching its old partitions until it gives
-    up, so it would read the first records of a recreated topic twice.
+    up, so it would read the first records of a recreated topic twice. The wait takes at most a quarter of the call's
+    remaining time, because the later steps must not time out.
     """
     clock = call.cluster.clock
-    deadline_ms = clock.monotonic_ms() + min(SILENCE_MS, 250 * call.timeout_s)
+    deadline_ms = clock.monotonic_ms() + min(SILENCE_MS, call.remaining_ms / 4)
 
     async def attempt() -> None:
         if clock.monotonic_ms() < deadline_ms and any(await call.run_on_brokers(_has_unassigned_group)):
