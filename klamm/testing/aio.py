@@ -44,6 +44,12 @@ class PendingFault(Coroutine[Any, Any, Fault]):
     def __init__(self, adding: Coroutine[Any, Any, Fault]) -> None:
         self._adding = adding
 
+    def __getattribute__(self, name: str) -> Any:
+        """Make `inspect.iscoroutine` and `inspect.getcoroutinestate` work, as for the results of the other methods."""
+        if name == "__class__" or name.startswith("cr_"):
+            return getattr(self._adding, name)
+        return object.__getattribute__(self, name)
+
     def __await__(self) -> Generator[Any, None, Fault]:
         return self._adding.__await__()
 

@@ -477,7 +477,8 @@ class Cluster(Controls[Fault]):
             name: Another keyword for `topic`.
 
         Raises:
-            KafkaError: Kafka's error, such as TOPIC_ALREADY_EXISTS.
+            KafkaError: Kafka's error, such as TOPIC_ALREADY_EXISTS. If you pass no `timeout`, a request that gets no
+                response also raises this error.
             ControlTimeoutError: The topic was not ready in time.
 
         Example:
@@ -505,13 +506,15 @@ class Cluster(Controls[Fault]):
             return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
 
         partitions, replicas = given["partitions"], given["replication_factor"]
+        timeout_s = TIMEOUT_S + _SETTLE_PARTITION_S * partitions if given["timeout"] is None else given["timeout"]
+        request_s = TIMEOUT_S if given["timeout"] is None else max(timeout_s, _REQUEST_MIN_S)
         creation = topics.create_topic(
             name,
             partitions=partitions,
             replication_factor=-1 if replicas is None else replicas,
             config=given["config"].items(),
+            timeout_ms=int(min(1000 * max(request_s, TIMEOUT_S), 2**31 - 1)),
         )
-        timeout_s = TIMEOUT_S + _SETTLE_PARTITION_S * partitions if given["timeout"] is None else given["timeout"]
         if self._kafka is not None and os.getpid() == self._owner:
             # Only the control can tell the test's own topic from one that a client has auto-created.
             try:
@@ -522,7 +525,6 @@ class Cluster(Controls[Fault]):
             else:
                 self._await_topic(name, is_applied, timeout_s)
                 return
-        request_s = TIMEOUT_S if given["timeout"] is None else max(timeout_s, _REQUEST_MIN_S)
         began = real_time.monotonic()
         try:
             with self._client(request_s) as client:

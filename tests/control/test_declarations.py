@@ -79,6 +79,10 @@ async def test_a_mock_of_aio_fault_is_awaitable(cluster):
     mocked = mock.create_autospec(cluster.aio)
     await mocked.fault("count")
     mocked.fault.assert_awaited_once()
+    pending = cluster.aio.fault("count")
+    assert inspect.iscoroutine(pending)
+    assert inspect.getcoroutinestate(pending) == inspect.CORO_CREATED
+    pending.close()
 
 
 def test_node_is_a_method(cluster):
