@@ -15,7 +15,8 @@ COMMANDS = """
     earlier_releases installation features.installation.archives features.installation.wheels
     kafka_python.integration kfake kill_loop kit.gained kit.pages kit.planted partitions power_cut proxy.overhead
     proxy.record release rolling_restart sarama.functional scripted shared_directory shared_directory.recorded
-    shared_directory.recorded_state transaction_kills
+    shared_directory.recorded_state transaction_kills clusters.hand_over features.registry.limits
+    features.registry.public_files recording.api_versions
 """
 
 

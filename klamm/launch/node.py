@@ -20,6 +20,7 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.tasks import spawn
+from klamm.system.addresses import split_address
 from klamm.system.collector import collector_paused
 from klamm.tuples import NamedTuple
 
@@ -59,7 +60,7 @@ class NodeInfo(NamedTuple):
 
     @property
     def port(self) -> int:
-        return int(self.address.rpartition(":")[2])
+        return split_address(self.address)[1]
 
 
 class NodeRunner(Protocol):

@@ -85,9 +85,9 @@ class BrokerMetrics:
         name = "kafka_server_replicamanager"
         page.add(f"{name}_leadercount", "Partitions that this broker leads", led)
         page.add(f"{name}_partitioncount", "Partitions with a replica on this broker", led + len(followed))
-        page.add(f"{name}_underreplicatedpartitions", "Partitions with lagging replicas", under_replicated)
-        page.add(f"{name}_underminisrpartitioncount", "Partitions below min.insync.replicas", under_min_isr)
-        page.add(f"{name}_atminisrpartitioncount", "Partitions exactly at min.insync.replicas", at_min_isr)
+        page.add(f"{name}_underreplicatedpartitions", "Led partitions with lagging replicas", under_replicated)
+        page.add(f"{name}_underminisrpartitioncount", "Led partitions below min.insync.replicas", under_min_isr)
+        page.add(f"{name}_atminisrpartitioncount", "Led partitions exactly at min.insync.replicas", at_min_isr)
         page.add(f"{name}_offlinereplicacount", "Replicas in failed log directories", replicas.offline_count)
         page.add(_both(f"{name}_isrshrinks"), "ISR shrinks on this leader", self._isr_shrinks)
         page.add(_both(f"{name}_isrexpands"), "ISR expansions on this leader", self._isr_expands)
