@@ -108,7 +108,9 @@ soak-mutants: $(STAMP)
 
 soak-compat: $(STAMP)
 	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
-		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages
+		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages \
+		--ignore compat/features/console
+	$(BIN)/python -m pytest compat/features/console --soak -p no:cacheprovider # Chromium fails if networks change
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 	$(BIN)/python -m compat.kafka_python.new_consumers
 	$(BIN)/python -m compat.earlier_releases --all
