@@ -39,9 +39,10 @@ _UPKEEP: Final[Mapping[str, str]] = {
 KINDS: Final[Mapping[str, Mapping[str, str]]] = {
     "lively": {**SETTINGS, **_UPKEEP},
     "guarded": {**SETTINGS, **users.SETTINGS},
+    "small_groups": {**SETTINGS, "group.max.size": "4"},
 }
-"""The settings of special brokers: they look after their logs several times a second, or have an authorizer.
-Clients of their usual listener may do everything."""
+"""The settings of special brokers: they look after their logs several times a second, have an authorizer, or limit the
+size of classic groups. Clients of their usual listener may do everything."""
 
 Served = Mapping[int, range]
 """API key -> the versions that a broker says it serves."""

@@ -35,6 +35,11 @@ def guarded_case(function: CaseFunction) -> CaseFunction:
     return _case_on("guarded", function)
 
 
+def small_groups_case(function: CaseFunction) -> CaseFunction:
+    """Register a case that needs brokers with group.max.size=4."""
+    return _case_on("small_groups", function)
+
+
 def _case_on(kind: str, function: CaseFunction) -> CaseFunction:
     module = function.__module__.rpartition(".")[2]
     SPECIAL[f"{module}.{function.__name__}"] = kind

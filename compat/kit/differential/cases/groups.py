@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast
 
-from compat.kit.differential.cases import case
-from compat.kit.differential.run import Peer, Run
+from compat.kit.differential.cases import case, small_groups_case
+from compat.kit.differential.run import Peer, Run, Show
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
@@ -63,6 +63,92 @@ def sync_values(group: str, answer: Any, **more: Any) -> dict[str, Any]:
     values = {"group_id": group, "generation_id": answer.generation_id, "member_id": answer.member_id,
               "protocol_type": "consumer", "protocol_name": "range", "assignments": rows}  # fmt: skip
     return {**values, **more}
+
+
+class Member:
+    """A group member with its own connection, which uses the newest version of each request.
+
+    Keyword arguments are request fields. Those of the constructor go into every JoinGroup request.
+    """
+
+    def __init__(self, run: Run, group: str, name: str, **fields: Any) -> None:
+        self.member_id, self.generation = "", -1
+        self._peer, self._group, self._fields = run.peer(name), group, fields
+        self._instance_id = fields.get("group_instance_id")
+        self._correlation_id = 0
+
+    def enter(self) -> Member:
+        """Join an empty group as its leader, without sending the assignment."""
+        if self._instance_id is None:
+            self.join("gets a member id")
+        self.join("joins")
+        return self
+
+    def join(self, note: str, **fields: Any) -> None:
+        self.start_join(**fields)
+        self.finish_join(note)
+
+    def start_join(self, **fields: Any) -> None:
+        values = join_values(self._group, self.member_id, **{**self._fields, **fields})
+        self._correlation_id = self._peer.send(JoinGroupRequest, 9, **values)
+
+    def finish_join(self, note: str, show: Show | None = None) -> Any:
+        """Record and return the JoinGroup response. The member keeps its id and generation if the join has failed."""
+        answer = self._peer.receive(JoinGroupResponse, 9, self._correlation_id, self._named(note), show)
+        if answer is not None and answer.error_code in (0, MEMBER_ID_REQUIRED):
+            self.member_id, self.generation = answer.member_id, answer.generation_id
+        return answer
+
+    def sync(self, note: str, **fields: Any) -> None:
+        self.start_sync(**fields)
+        self.finish_sync(note)
+
+    def start_sync(self, **fields: Any) -> None:
+        protocol = {"protocol_type": self._fields.get("protocol_type", "consumer"), "protocol_name": "range"}
+        values = {**self._identity(), **protocol, "assignments": [], **fields}
+        self._correlation_id = self._peer.send(SyncGroupRequest, 5, **values)
+
+    def finish_sync(self, note: str) -> None:
+        self._peer.receive(SyncGroupResponse, 5, self._correlation_id, self._named(note))
+
+    def heartbeat(self, note: str, **fields: Any) -> None:
+        self._peer.ask(HeartbeatRequest, 4, self._named(note), **{**self._identity(), **fields})
+
+    def _identity(self) -> dict[str, Any]:
+        return {"group_id": self._group, "generation_id": self.generation, "member_id": self.member_id,
+                "group_instance_id": self._instance_id}  # fmt: skip
+
+    def _named(self, note: str) -> str:
+        return f"{self._peer.client_id}: {note}"
+
+
+def wait_for_members(run: Run, group: str, count: int) -> None:
+    """Wait until the group has `count` members, which shows that their JoinGroup requests have arrived."""
+    for _ in run.attempts(f"{group} does not have {count} members"):
+        if len(run.quiet(DescribeGroupsRequest, 5, groups=[group]).groups[0].members) == count:
+            return
+
+
+def remove_members(run: Run, group: str, note: str, *members: Member) -> None:
+    run.ask(LeaveGroupRequest, 5, note, group_id=group, members=[{"member_id": m.member_id} for m in members])
+
+
+def describe_group(run: Run, group: str, note: str) -> None:
+    run.ask(DescribeGroupsRequest, 6, note, groups=[group], include_authorized_operations=True)
+
+
+def list_groups(run: Run, note: str, groups: list[str], version: int = 5, **filters: list[str]) -> None:
+    """Record how ListGroups shows `groups`, and omit those of other cases."""
+
+    def show(answer: Any) -> Any:
+        rows = [[g.group_id, g.protocol_type, g.group_state, g.group_type] for g in answer.groups]
+        return [answer.error_code, sorted(row for row in rows if row[0] in groups)]
+
+    run.ask(ListGroupsRequest, version, note, show=show, **filters)
+
+
+def _assignments(*members: Member) -> list[dict[str, Any]]:
+    return [{"member_id": member.member_id, "assignment": b"part %d" % n} for n, member in enumerate(members)]
 
 
 @case
@@ -274,3 +360,232 @@ def list_and_delete(run: Run) -> None:
     run.ask(DeleteGroupsRequest, 2, "delete", groups_names=[group])
     run.ask(DeleteGroupsRequest, 2, "delete again", groups_names=[group])
     list_all("gone")
+
+
+@case
+def several_groups(run: Run) -> None:
+    """List and delete groups in different states with one request."""
+    groups = empty, stable, unknown = [coordinator(run, run.new_name("group")) for _ in range(3)]
+    remove_members(run, empty, "leave", Member(run, empty, "first").enter())
+    member = Member(run, stable, "second").enter()
+    member.sync("sync")
+    for states in (["Empty", "STABLE"], [" empty "]):
+        list_groups(run, f"states {states}", groups, 4, states_filter=states)
+        for kind in ("classic", "consumer"):
+            list_groups(run, f"states {states}, type {kind}", groups, states_filter=states, types_filter=[kind])
+    run.ask(DescribeGroupsRequest, 6, "all, one of them twice", groups=[*groups, stable])
+    run.ask(DeleteGroupsRequest, 2, "all, one of them twice", groups_names=[empty, unknown, stable, unknown])
+    list_groups(run, "after the delete", groups)
+    remove_members(run, stable, "leave", member)
+
+
+@case
+def rejected_requests_to_new_groups(run: Run) -> None:
+    """Check after each rejected request whether it has created the group."""
+    for note, fields in (("short session", {"session_timeout_ms": 5}), ("long session", {"session_timeout_ms": 10**9}),
+                         ("no protocols", {"protocols": []}), ("no protocol type", {"protocol_type": ""}),
+                         ("unknown member", {"member_id": "other"})):  # fmt: skip
+        group = coordinator(run, run.new_name("group"))
+        Member(run, group, "first").join(note, **fields)
+        list_groups(run, note, [group])
+        describe_group(run, group, note)
+    group = coordinator(run, run.new_name("group"))
+    Member(run, group, "first").sync("null protocol", generation_id=1, member_id="other", protocol_name=None)
+    for version in run.versions(LeaveGroupRequest, low=3):
+        members = [{"member_id": "other"}, {"member_id": "", "group_instance_id": "static"}]
+        run.ask(LeaveGroupRequest, version, "by member id and by instance id", group_id=group, members=members)
+    list_groups(run, "after sync and leave", [group])
+
+
+@case
+def null_client_id(run: Run) -> None:
+    """A member id begins with the client id, which the request header may omit."""
+    peer = run.peer(cast(str, None))
+    for version in run.versions(JoinGroupRequest, low=3, high=4):
+        group = coordinator(run, run.new_name("group"))
+        member = joined(peer, version, group)
+        describe_group(run, group, "joined")
+        run.ask(LeaveGroupRequest, 2, "leave", group_id=group, member_id=member.member_id)
+
+
+@case
+def wrong_requests_of_a_member(run: Run) -> None:
+    """Send the same invalid requests before and after the leader's assignment. None of them starts a rebalance."""
+    group = coordinator(run, run.new_name("group"))
+    member = Member(run, group, "first").enter()
+    identities: dict[str, dict[str, Any]] = {
+        "wrong generation": {"generation_id": 7},
+        "unknown member": {"member_id": "other"},
+        "unknown member, wrong generation": {"member_id": "other", "generation_id": 7},
+        "no member": {"member_id": ""},
+        "unknown instance": {"group_instance_id": "static"},
+    }
+
+    def send_all(state: str) -> None:
+        for note, fields in identities.items():
+            member.heartbeat(f"{state}, {note}", **fields)
+            member.sync(f"{state}, {note}", **fields)
+        member.sync(f"{state}, wrong type", protocol_type="connect")
+        member.sync(f"{state}, wrong protocol", protocol_name="roundrobin")
+        member.join(f"{state}, unknown member", member_id="other")
+        member.join(f"{state}, unknown instance", group_instance_id="static")
+        member.join(f"{state}, wrong type", protocol_type="connect")
+        run.ask(DeleteGroupsRequest, 2, state, groups_names=[group])
+        describe_group(run, group, state)
+
+    send_all("completing")
+    member.join("joins again before the assignment")
+    member.sync("assigns to an unknown member too",
+                assignments=[*_assignments(member), {"member_id": "other", "assignment": b"x"}])  # fmt: skip
+    member.sync("syncs again without assignments")
+    send_all("stable")
+    members = [{"member_id": member_id, "group_instance_id": instance} for member_id, instance in
+               (("other", None), ("", "static"), ("", None), (member.member_id, "static"))]  # fmt: skip
+    run.ask(LeaveGroupRequest, 5, "wrong identities", group_id=group, members=members)
+    remove_members(run, group, "leave", member)
+    member.heartbeat("after it left", generation_id=2)
+    member.sync("after it left", generation_id=2)
+    member.join("after it left")
+    describe_group(run, group, "empty")
+
+
+@case
+def pending_member(run: Run) -> None:
+    """Follow a second member from MEMBER_ID_REQUIRED until it leaves. The two members prefer different protocols."""
+    group = coordinator(run, run.new_name("group"))
+    first, second = Member(run, group, "first").enter(), Member(run, group, "second", protocols=PROTOCOLS[::-1])
+    first.sync("assigns", assignments=_assignments(first))
+    second.join("gets a member id")
+    second.heartbeat("pending", generation_id=1)
+    second.sync("pending", generation_id=1)
+    describe_group(run, group, "with a pending member")
+    second.join("pending, with an instance id", group_instance_id="static")
+    second.start_join()
+    wait_for_members(run, group, 2)
+    run.ask(HeartbeatRequest, 4, "second: joining", group_id=group, generation_id=1, member_id=second.member_id)
+    list_groups(run, "rebalancing", [group], 4, states_filter=["preparingrebalance "])
+    first.start_join()
+    protocol = first.finish_join("joins again").protocol_name
+    second.finish_join("joins")
+    second.start_sync(protocol_name=protocol)
+    first.sync("assigns to both", protocol_name=protocol, assignments=_assignments(first, second))
+    second.finish_sync("gets its assignment")
+    remove_members(run, group, "the follower leaves", second)
+    first.heartbeat("after the follower left")
+    first.join("alone again")
+    remove_members(run, group, "the leader leaves", first)
+
+
+@case
+def interrupted_rebalance(run: Run) -> None:
+    """A new member's join fails a waiting SyncGroup request, and its leave fails its own waiting JoinGroup request."""
+    group = coordinator(run, run.new_name("group"))
+    first, second, third = (Member(run, group, name) for name in ("first", "second", "third"))
+    first.enter().sync("assigns", assignments=_assignments(first))
+    second.join("gets a member id")
+    second.start_join()
+    wait_for_members(run, group, 2)
+    first.join("joins again")
+    second.finish_join("joins")
+    second.start_sync()
+    # No API shows that a SyncGroup request is waiting. If it arrives after the join, it gets the same response.
+    third.join("gets a member id")
+    third.start_join()
+    second.finish_sync("is interrupted")
+    second.heartbeat("must join again")
+    remove_members(run, group, "the third leaves while it joins", third)
+    third.finish_join("has left")
+    describe_group(run, group, "still rebalancing")
+    remove_members(run, group, "leave", first, second)
+
+
+@case
+def static_member_changes_protocols(run: Run) -> None:
+    """A restarted static member may change its metadata, but must keep a protocol that the group supports."""
+    group = coordinator(run, run.new_name("group"))
+
+    def restart(note: str, *protocols: dict[str, Any]) -> Member:
+        member = Member(run, group, "first", group_instance_id="static", protocols=list(protocols))
+        member.join(note)
+        describe_group(run, group, note)
+        return member
+
+    member = restart("joins", *PROTOCOLS)
+    member.sync("assigns", assignments=_assignments(member))
+    restart("no common protocol", {"name": "other", "metadata": b""})
+    member.heartbeat("is still the member")
+    restart("other metadata", {"name": "range", "metadata": b"x"}, PROTOCOLS[1]).sync("gets the old assignment")
+    member = restart("another protocol is selected", PROTOCOLS[1])
+    member.sync("assigns again", protocol_name="roundrobin", assignments=_assignments(member))
+    remove_members(run, group, "leave", member)
+
+
+@case
+def static_member_replaced_in_a_rebalance(run: Run) -> None:
+    """A restarted static member fences its predecessor's waiting JoinGroup or SyncGroup request."""
+    group = coordinator(run, run.new_name("group"))
+    leader = Member(run, group, "leader", group_instance_id="one").enter()
+    leader.sync("assigns", assignments=_assignments(leader))
+    first, second, third = (Member(run, group, name, group_instance_id="two") for name in ("first", "second", "third"))
+    first.start_join()
+    wait_for_members(run, group, 2)
+    describe_group(run, group, "rebalancing")
+    leader.heartbeat("must join again")
+    second.start_join()
+    first.finish_join("is fenced")
+    leader.join("joins again")
+    second.finish_join("joins")
+    second.start_sync()
+    # No API shows that a SyncGroup request is waiting. If it arrives after the join, it gets the same response.
+    leader.heartbeat("before its assignment")
+    third.start_join()
+    second.finish_sync("is fenced")
+    leader.heartbeat("must join a third time")
+    leader.join("joins a third time")
+    third.finish_join("joins")
+    members = [{"member_id": member_id, "group_instance_id": instance}
+               for member_id, instance in (("", "two"), ("", "other"), (leader.member_id, "one"))]  # fmt: skip
+    run.ask(LeaveGroupRequest, 5, "leave", group_id=group, members=members)
+    describe_group(run, group, "empty")
+
+
+@case
+def other_protocol_type(run: Run) -> None:
+    """Describe and list a group whose members are not consumers, such as Connect workers."""
+    group = coordinator(run, run.new_name("group"))
+    protocols = [{"name": "default", "metadata": b"worker"}]
+    member = Member(run, group, "worker", protocol_type="connect", protocols=protocols).enter()
+    member.sync("assigns", protocol_name="default", assignments=_assignments(member))
+    describe_group(run, group, "stable")
+    list_groups(run, "stable", [group])
+    remove_members(run, group, "leave", member)
+    describe_group(run, group, "empty")
+
+
+@small_groups_case
+def full_group(run: Run) -> None:
+    """During a rebalance, group.max.size counts the members that have joined. So even the leader can be too late."""
+
+    def without_leader(answer: Any) -> Any:
+        """Omit the new leader, which Kafka picks by the order of a hash table."""
+        return [answer.error_code, answer.generation_id, answer.protocol_type, answer.protocol_name]
+
+    group = coordinator(run, run.new_name("group"))
+    leader = Member(run, group, "leader").enter()
+    leader.sync("assigns")
+    *admitted, late, pending = (Member(run, group, f"m{n}") for n in range(6))
+    for member in (*admitted, late, pending):
+        member.join("gets a member id")
+    for member in admitted:
+        member.start_join()
+    wait_for_members(run, group, 5)
+    late.join("is the fifth to join")
+    leader.join("is too late")
+    # A rejection does not complete the rebalance, but a pending member's leave does. That avoids the rebalance timeout.
+    remove_members(run, group, "a rejected and a pending member leave", late, pending)
+    answers = [member.finish_join("joins", without_leader) for member in admitted]
+    run.record("JoinGroup", 9, "members in each response", sorted(len(answer.members) for answer in answers))
+    late.join("asks for a member id in the full group", member_id="")
+    leader.heartbeat("was removed")
+    describe_group(run, group, "full")
+    remove_members(run, group, "leave", *admitted)

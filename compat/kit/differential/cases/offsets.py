@@ -5,9 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 from compat.kit.differential.cases import case
-from compat.kit.differential.cases.groups import coordinator, joined, sync_values
+from compat.kit.differential.cases.groups import (
+    Member,
+    coordinator,
+    describe_group,
+    joined,
+    list_groups,
+    remove_members,
+    sync_values,
+    wait_for_members,
+)
+from compat.kit.differential.cases.subscriptions import subscription
 from compat.kit.differential.run import Run, Topic
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
+from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
@@ -36,6 +47,19 @@ def _fetch(run: Run, version: int, note: str, group: str, topics: list[tuple[Top
     old = None if topics is None else [{"name": t.name, "partition_indexes": p} for t, p in topics]
     groups = [{"group_id": group, "topics": asked, **more}]
     run.ask(OffsetFetchRequest, version, note, group_id=group, topics=old, groups=groups, require_stable=stable)
+
+
+def _delete(run: Run, note: str, group: str, *topics: tuple[Topic, list[int]]) -> None:
+    rows = [{"name": t.name, "partitions": [{"partition_index": i} for i in indexes]} for t, indexes in topics]
+    run.ask(OffsetDeleteRequest, 0, note, group_id=group, topics=rows)
+
+
+def _subscribed_to(topic: Topic) -> list[dict[str, Any]]:
+    return [{"name": "range", "metadata": subscription([topic.name])}]
+
+
+def _sender(generation: int, member_id: str) -> dict[str, Any]:
+    return {"generation_id_or_member_epoch": generation, "member_id": member_id}
 
 
 @case
@@ -162,3 +186,119 @@ def offsets_of_deleted_groups(run: Run) -> None:
     _fetch(run, 8, "after the delete", group, ALL)
     _fetch(run, 8, "after the delete", group, [(topic, [0])])
     run.ask(DeleteGroupsRequest, 2, "delete again", groups_names=[group])
+
+
+@case
+def partly_wrong_requests_of_a_member(run: Run) -> None:
+    """Mix valid and invalid partitions in the requests of a stable group's member, and of an unknown member."""
+    read, other, unused = run.topic(3), run.topic(), run.topic()
+    group, unknown = (coordinator(run, run.new_name("group")) for _ in range(2))
+    member = Member(run, group, "first", protocols=_subscribed_to(read)).enter()
+    member.sync("assigns")
+    partitions: list[dict[str, Any]] = [
+        {}, {"partition_index": 9}, {"partition_index": 1, "committed_metadata": "x" * 4097},
+        {"partition_index": 2, "committed_offset": -7, "committed_leader_epoch": 1},
+    ]  # fmt: skip
+    for version in run.versions(OffsetCommitRequest):
+        for note, member_id in (("member", member.member_id), ("unknown member", "other"), ("no member", "")):
+            sender = _sender(1, member_id)
+            _commit(run, version, f"{note}, mixed", group, (read, partitions), (UNKNOWN, [{}]),
+                    (other, [{"committed_metadata": None}]), **sender)  # fmt: skip
+            _commit(run, version, f"{note}, unknown topic", group, (UNKNOWN, [{}]), **sender)
+            _commit(run, version, f"{note}, nothing", group, **sender)
+    asked = [(read, [0, 1, 2, 9]), (UNKNOWN, [0]), (other, [0])]
+    for version in run.versions(OffsetFetchRequest):
+        _fetch(run, version, "mixed", group, asked)
+        _fetch(run, version, "nothing", group, [])
+        if version >= 8:
+            topics = [{"name": t.name, "topic_id": t.topic_id, "partition_indexes": p} for t, p in asked]
+            groups = [{"group_id": group, "topics": topics}, {"group_id": unknown, "topics": topics},
+                      {"group_id": unknown, "topics": None}]  # fmt: skip
+            run.ask(OffsetFetchRequest, version, "with an unknown group, twice", groups=groups)
+        if version >= 9:
+            _fetch(run, version, "member", group, [(read, [0])], member_id=member.member_id, member_epoch=1)
+            _fetch(run, version, "unknown member", group, [(read, [0])], member_id="other", member_epoch=4)
+    _delete(run, "mixed", group, (read, [0, 9]), (other, [0]), (UNKNOWN, [0, 1]), (unused, [0]))
+    _fetch(run, 7, "after the delete", group, ALL)
+    remove_members(run, group, "leave", member)
+
+
+@case
+def offsets_while_members_change(run: Run) -> None:
+    """Commit and delete offsets in each state of a group, while a second member with another topic joins and leaves."""
+    topics = run.topic(), run.topic(), run.topic()
+    group = coordinator(run, run.new_name("group"))
+    first = Member(run, group, "first", protocols=_subscribed_to(topics[0])).enter()
+    second = Member(run, group, "second", protocols=_subscribed_to(topics[1]))
+
+    def commit_and_delete(state: str, generation: int) -> None:
+        senders = {"first": (generation, first.member_id), "first, generation -1": (-1, first.member_id),
+                   "second": (generation, second.member_id), "from outside": (-1, "")}  # fmt: skip
+        for note, sender in senders.items():
+            _commit(run, 9, f"{state}, {note}", group, *((topic, [{}]) for topic in topics), **_sender(*sender))
+        _delete(run, state, group, *((topic, [0]) for topic in topics))
+        _fetch(run, 7, state, group, ALL)
+
+    commit_and_delete("completing", 1)
+    first.sync("assigns")
+    second.join("gets a member id")
+    commit_and_delete("second is pending", 1)
+    second.start_join()
+    wait_for_members(run, group, 2)
+    commit_and_delete("second is joining", 1)
+    first.join("joins again")
+    second.finish_join("joins")
+    first.sync("assigns again")
+    commit_and_delete("stable", 2)
+    remove_members(run, group, "leave", first, second)
+    commit_and_delete("empty", 3)
+    _commit(run, 9, "before the group is deleted", group, (topics[0], [{}]))
+    run.ask(DeleteGroupsRequest, 2, "delete", groups_names=[group])
+    _fetch(run, 7, "deleted", group, ALL)
+    describe_group(run, group, "deleted")
+
+
+@case
+def groups_without_members(run: Run) -> None:
+    """Read back what a commit from outside has stored, and describe the group that it has created."""
+    topic = run.topic()
+    group = coordinator(run, run.new_name("group"))
+    _commit(run, 4, "retention", group, (topic, [{}]), retention_time_ms=3600000)
+    _fetch(run, 5, "retention", group, ALL)
+    _commit(run, 9, "twice", group, (topic, [{"committed_offset": n, "committed_metadata": str(n)} for n in (1, 2)]))
+    _fetch(run, 7, "twice", group, [(topic, [0, 0])])
+    describe_group(run, group, "only offsets")
+    list_groups(run, "only offsets", [group])
+
+
+@case
+def empty_group_id(run: Run) -> None:
+    """A commit creates the group "", although most other requests reject that id."""
+    topic = run.topic()
+    for _ in range(3):  # consecutive names are in different partitions, so one of them shares the coordinator of ""
+        coordinator(run, run.new_name("group"))
+    run.quiet(DeleteGroupsRequest, 2, groups_names=[""])  # another case may have left offsets
+    _commit(run, 8, "commit", "", (topic, [{}]))
+    _fetch(run, 7, "fetch", "", [(topic, [0])])
+    _fetch(run, 7, "fetch all", "", ALL)
+    _delete(run, "delete the offset", "", (topic, [0]))
+    describe_group(run, "", "describe")
+    list_groups(run, "list", [""])
+    run.ask(DeleteGroupsRequest, 2, "delete", groups_names=[""])
+    list_groups(run, "deleted", [""])
+
+
+@case
+def offsets_of_deleted_topics(run: Run) -> None:
+    deleted, kept = run.topic(), run.topic()
+    group = coordinator(run, run.new_name("group"))
+    _commit(run, 9, "commit", group, (deleted, [{}]), (kept, [{}]))
+    run.ask(DeleteTopicsRequest, 5, "delete", topic_names=[deleted.name], timeout_ms=30000)
+    for _ in run.attempts("the deleted topic still has offsets"):
+        if len(run.quiet(OffsetFetchRequest, 7, group_id=group, topics=None).topics) < 2:
+            break
+    for version in run.versions(OffsetCommitRequest, low=9):
+        _commit(run, version, "deleted topic", group, (deleted, [{}]))
+    for version in run.versions(OffsetFetchRequest, low=7):
+        _fetch(run, version, "all", group, ALL)
+        _fetch(run, version, "deleted topic", group, [(deleted, [0])])
