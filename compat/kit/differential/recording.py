@@ -148,10 +148,10 @@ def _save(module: str) -> None:
         path.unlink()
 
 
-def main() -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(COMMAND, description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="names of cases; '*' is all")
-    patterns, cases = parser.parse_args().patterns, all_cases()
+    patterns, cases = parser.parse_args(arguments).patterns, all_cases()
     if unknown := [pattern for pattern in patterns if not any(fnmatchcase(name, pattern) for name in cases)]:
         parser.error(f"no case is called {', '.join(unknown)}")
     chosen = [name for name in cases if any(fnmatchcase(name, one) for one in patterns)] if patterns else outdated()

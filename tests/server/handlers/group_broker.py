@@ -1,4 +1,4 @@
-"""A fake broker with only a group coordinator, and a `Speaker` that calls its handlers through the codec."""
+"""A fake broker with only a group coordinator, whose handlers are called through the codec."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
@@ -25,8 +24,7 @@ from klamm.runtime.steps import Scheduler, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route
 from tests.clock import FakeClock
-from tests.coordinators.group_harness import FakePartition, deletion
-from tests.server.handlers.group_answers import Transcript
+from tests.coordinators.group_harness import FakePartition
 
 PARTITIONS = 3
 SETTINGS = GroupSettings(max_size=4, min_session_timeout_ms=10, initial_rebalance_delay_ms=0)
@@ -164,43 +162,3 @@ class GroupBroker:
                 self.clock.advance(10)
             answer = waiting.result()
         return type(answer).decode(answer.encode(version), version)
-
-
-class InProcess:
-    """A `Speaker` for the in-process broker. Its methods run the event loop, so do not call them from a coroutine."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, topics: dict[str, int]) -> None:
-        self._loop = loop
-        self.ids = {name: topic_id(name) for name in topics} | {"nope": NO_TOPIC}
-        self.transcript = Transcript({uuid_text(i): name for name, i in self.ids.items()})
-        self.conversation = ""
-        self._waiting: dict[str, tuple[int, Any]] = {}
-
-        async def make() -> GroupBroker:
-            return GroupBroker({**topics, "__consumer_offsets": PARTITIONS})
-
-        self.broker = loop.run_until_complete(make())
-
-    def ask(self, version: int, request: Message, who: str = "main", client_id: str | None = "c") -> Any:
-        answer = self._loop.run_until_complete(self.broker.ask(version, request, client_id))
-        self.transcript.add(self.conversation, who, answer, version)
-        return answer
-
-    def start(self, version: int, request: Message, who: str) -> None:
-        async def send() -> Any:
-            return self.broker.call(version, request)
-
-        self._waiting[who] = version, self._loop.run_until_complete(send())
-
-    def finish(self, who: str) -> Any:
-        version, waiting = self._waiting.pop(who)
-        answer = self._loop.run_until_complete(self.broker.finish(version, waiting))
-        self.transcript.add(self.conversation, who, answer, version)
-        return answer
-
-    def delete_topic(self, name: str) -> None:
-        async def delete() -> None:
-            self.broker.metadata.apply(m.RemoveTopicRecord(topic_id=topic_id(name)))
-            self.broker.groups.on_image(*deletion({topic_id(name): name}))
-
-        self._loop.run_until_complete(delete())

@@ -1,4 +1,4 @@
-"""Short forms of the group requests, for conversations that send many of them."""
+"""Short forms of the group requests, for tests that send many of them."""
 
 from __future__ import annotations
 
@@ -24,9 +24,6 @@ def subscription(*topics: str) -> bytes:
 
 
 RANGE = (("range", subscription("t")),)
-RANGE_FIRST = (("range", subscription("t")), ("rr", subscription("t")))
-RR_FIRST = (("rr", subscription("u")), ("range", subscription("u")))
-RR = (("rr", b""),)
 
 
 def join(
@@ -73,11 +70,6 @@ def sync(
     )
 
 
-def old_sync(group: str, generation: int, member: str, assign: Mapping[str, bytes] | None = None) -> SyncGroupRequest:
-    """Return a SyncGroup request without protocol type and name, as before version 5."""
-    return sync(group, generation, member, kind=None, protocol=None, assign=assign)
-
-
 def heartbeat(group: str, generation: int, member: str, instance: str | None = None) -> HeartbeatRequest:
     return HeartbeatRequest(group_id=group, generation_id=generation, member_id=member, group_instance_id=instance)
 
@@ -96,7 +88,6 @@ def commit(
     instance: str | None = None,
     *,
     offsets: Iterable[tuple[str, int, int, str | None]] = (("t", 0, 5, "m"),),
-    retention: int = -1,
     ids: Ids | None = None,
 ) -> OffsetCommitRequest:
     """Return an OffsetCommit request for (topic, partition, offset, metadata) tuples. `ids` sends topic ids (v10)."""
@@ -113,7 +104,6 @@ def commit(
         generation_id_or_member_epoch=generation,
         member_id=member,
         group_instance_id=instance,
-        retention_time_ms=retention,
         topics=[
             topic(name="" if ids else name, topic_id=ids[name] if ids else bytes(16), partitions=partitions)
             for name, partitions in found.items()
@@ -128,10 +118,8 @@ def fetch(group: str, topics: Topics | None, *, stable: bool = False) -> OffsetF
     return OffsetFetchRequest(group_id=group, topics=asked, require_stable=stable)
 
 
-def fetch_groups(
-    *groups: tuple[str, Topics | None], ids: Ids | None = None, member: tuple[str, int] | None = None
-) -> OffsetFetchRequest:
-    """Return an OffsetFetch request for v8 and v9, or v10 with `ids`. `member` is the sender's (id, epoch)."""
+def fetch_groups(*groups: tuple[str, Topics | None], ids: Ids | None = None) -> OffsetFetchRequest:
+    """Return an OffsetFetch request for v8 and v9, or v10 with `ids`."""
     topic = FetchGroup.OffsetFetchRequestTopics
     found = []
     for group, topics in groups:
@@ -141,10 +129,7 @@ def fetch_groups(
                 topic(name="" if ids else n, topic_id=ids[n] if ids else bytes(16), partition_indexes=list(p))
                 for n, p in topics
             ]
-        one = FetchGroup(group_id=group, topics=asked)
-        if member is not None:
-            one.member_id, one.member_epoch = member
-        found.append(one)
+        found.append(FetchGroup(group_id=group, topics=asked))
     return OffsetFetchRequest(groups=found)
 
 
