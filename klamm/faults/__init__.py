@@ -1,6 +1,7 @@
 """Fault injection: rules that select requests, and their effects on a request or its response.
 
-Begin with `rules.py`. `rule_set.py` selects the rules for a request by its items, such as topics and groups
-(`items.py`, `sessions.py`). `effects.py` changes frames, `injected_errors.py` builds responses with an error code, and
-`item_errors.py` splits a request in which only some items fail. This package does no I/O; the proxy and the brokers do.
+Begin with `rules.py`. A request's "items" are the partitions, topics, groups and transactional ids that it names
+(`items.py`, `sessions.py`), and `rule_set.py` uses them to select the rules that apply. `effects.py` changes frames,
+`injected_errors.py` builds responses with an error code, and `item_errors.py` splits a request in which only some items
+fail. This package does no I/O; the proxy and the brokers do.
 """

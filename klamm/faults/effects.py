@@ -24,7 +24,10 @@ _GARBLED_MAX: Final = 10_000
 
 
 class Effect(NamedTuple):
-    """How to send a frame. With `is_held`, it is not sent until the rule is released."""
+    """How to send a frame that a fault rule applies to.
+
+    If `is_held` is true, it is not sent until the rule is released.
+    """
 
     chunks: Chunks
     delay_ms: float = 0.0

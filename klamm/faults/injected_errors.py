@@ -1,9 +1,9 @@
-"""Builds a response with an injected error from the request, or injects the error into the server's response.
+"""Injects an error code, either by building an error response from the request or by changing the server's response.
 
 Each item of the request (a topic, a partition, a group) gets a matching item in the response. This works for all APIs
 because requests and responses have the same nesting and nearly the same field names. Unlike
-`server/network/error_responses.py`, which fails a whole request, this puts a partition's error on the partition, where
-clients handle it.
+`server/network/error_responses.py`, which fails a whole request, this module puts a partition's error in the
+partition's entry, where clients handle it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Fails only some items of a request. The server gets the other items, and the errors are merged into its response."""
+"""Injects errors for only some items of a request, such as some of its partitions.
+
+The server receives a request with the remaining items, and the injected errors are merged into its response.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ Clients expect them only in the outer error field, if the response has such a fi
 SENT_WITHOUT_ITEMS: Final = frozenset({apis.METADATA, apis.FETCH, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE})
 """The APIs whose requests are sent to the server even if all their items fail.
 
-The server still has to list the brokers, or to advance the session epoch.
+This is needed because the server still has to list the brokers (Metadata), or to advance the session epoch.
 """
 _IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_type", "resource_name")
 
@@ -65,10 +68,11 @@ def failing_items(rule: Rule, request: Message, version: int, items: Sequence[It
 
 
 class ItemErrors:
-    """The per-item errors of one request. `whole` is the request expanded to all partitions of its session.
+    """Splits a request in which only some items fail, and adds their injected errors to the response.
 
-    `rest` is the request to send to the server, and `withheld` is the part that the server must not apply. Either can
-    be None.
+    - `whole` is the request, expanded to all partitions of its fetch session.
+    - `rest` is the part of the request to send to the server, or None.
+    - `withheld` is the part that the server must not apply, or None.
     """
 
     def __init__(
@@ -102,7 +106,10 @@ class ItemErrors:
         self.rest: Message | None = rest
 
     def added_to(self, response: Message | None) -> Message:
-        """Merge the errors into the server's response to `rest`, or into an empty response if that is None."""
+        """Merge the injected errors into `response`, which is the server's response to `self.rest`.
+
+        If `response` is None, the errors are merged into an empty response.
+        """
         response = response or self._class()
         if not getattr(response, "error_code", errors.NONE):
             for rule, failed in self._errors:

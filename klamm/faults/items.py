@@ -29,7 +29,7 @@ _ARRAYS: Final = {
     "resources": "resource",
     **dict.fromkeys(("markers", "dirs", "directories"), ""),
 }
-"""The kind of item in each array field that holds items."""
+"""Maps the name of a request's array field to the kind of item in the array, such as "topic" or "partition"."""
 _KEY_TYPES: Final = {0: "group", 1: "transactional_id"}
 _RESOURCE_TYPES: Final = {2: "topic", 32: "group"}
 
@@ -44,14 +44,14 @@ class Item(NamedTuple):
 
 
 def items_of(request: Struct, names: TopicLookup) -> list[Item]:
-    """Return the request's items. There is at least one, because a request without arrays is its own item."""
+    """Return the request's items. There is at least one, because a request without arrays counts as a single item."""
     items: list[Item] = []
     part_of(request, names, lambda item: bool(items.append(item)))  # type: ignore[func-returns-value]
     return items
 
 
 def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> S | None:
-    """Return a copy of the request with only the items that `is_kept` accepts, or None if there are none."""
+    """Return a copy of the request with only the items that `is_kept` accepts, or None if it accepts no item."""
     key_kind = _KEY_TYPES.get(getattr(request, "key_type", -1), "")
 
     def part(element: Any, kind: str, outer: Item) -> Any:
@@ -71,7 +71,7 @@ def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> 
 
 
 def item_arrays(element: Any) -> list[str]:
-    """Return the names of the element's non-empty item arrays."""
+    """Return the names of the non-empty arrays in `element` that hold items, such as topics or partitions."""
     return (
         [name for name in _arrays_of(element.__schema__) if getattr(element, name)]
         if isinstance(element, Struct)
@@ -85,7 +85,7 @@ def _arrays_of(schema: Schema) -> tuple[str, ...]:
 
 
 def _item(element: Any, kind: str, outer: Item, names: TopicLookup) -> Item:
-    """Return the `outer` item, extended with the names in an array element."""
+    """Return a copy of the item `outer` that also has the topic, partition or other name in an array element."""
     own: dict[str, Any] = {kind: element}
     if kind == "resource":
         own = {_RESOURCE_TYPES.get(element.resource_type, ""): element.resource_name}

@@ -1,6 +1,6 @@
-"""Finds the rules that no request can match.
+"""Finds the fault rules that no request can match.
 
-For example, a rule for Fetch cannot select a group, since Fetch names none.
+For example, a rule for Fetch cannot select a group, because a Fetch request has no group id.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Struct
 
 _KINDS: Final = ({"key_type": 0, "resource_type": 2}, {"key_type": 1, "resource_type": 32})
-"""Values for the fields that say what a name in a request stands for.
+"""Sample values for `key_type` and `resource_type`, the fields that say what a name in a request refers to.
 
-Together, they cover each meaning: a topic, a group and a transactional id.
+The two samples together cover all three meanings: a topic, a group and a transactional id.
 """
 
 
@@ -55,7 +55,7 @@ def _keys_of(item: Item) -> frozenset[str]:
 
 @cache
 def _named_by(api_name: str) -> set[frozenset[str]]:
-    """Return the combinations of keys that the items of an API can have, in any version."""
+    """Return which combinations of rule keys, such as topic and partition, the API's items can match in any version."""
     requests = [_filled(message_class(f"{api_name}Request"), kinds) for kinds in _KINDS]
     return {_keys_of(item) for request in requests for item in items_of(request, _AnyTopic())}
 

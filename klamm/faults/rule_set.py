@@ -1,6 +1,7 @@
 """Selects the fault rules that apply to a request: `RuleSet.match` finds the candidates, and `decide` picks from them.
 
-The two steps are separate because each broker of a cluster matches its own requests, but all share the rule counters.
+The two steps are separate because each broker of a cluster matches its own requests, while the rules' counters are
+shared by all brokers.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class MatchedRequest(Protocol):
 
 
 class Candidate(NamedTuple):
-    """A rule that matches a request, and the items that would get its error.
+    """A rule that matches a request, and the request's items that would get the rule's error.
 
     `items` is None if the whole request fails.
     """
@@ -68,9 +69,10 @@ class RuleMatch(NamedTuple):
 
 
 def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
-    """Count the request in each candidate rule, and return the candidates that apply.
+    """Count the request as a match of each candidate rule, and return the candidates whose fault is to be injected.
 
-    Normally only the first eligible rule applies. If it fails only some items, later rules can fail the other items.
+    Normally only the first eligible rule applies. If that rule fails only some items, later rules can fail the
+    remaining items.
     """
     applied: list[Candidate] = []
     for rule, items in candidates:

@@ -1,6 +1,7 @@
 """Fault rules, which say what fault to inject into which requests. They are parsed from TOML, JSON or `key=value,...`.
 
-A rule counts the requests that it matches; `nth`, `times` and `probability` select among them.
+A rule counts the requests that it matches. Its keys `nth`, `times` and `probability` select which of those requests get
+the fault.
 """
 
 from __future__ import annotations
@@ -95,10 +96,12 @@ class Ranges:
 
 
 class Rule:
-    """One fault rule. `matched` counts the requests that it matched, and `applied` those that got the fault.
+    """One fault rule.
 
-    `id` identifies the rule in a cluster with controls. If `is_optional` is set, a test does not fail when the rule
-    never applies. If `fails_whole` is set, the error is for the whole request, not only for the matching items.
+    - `matched` counts the requests that the rule matched, and `applied` counts the requests that got the fault.
+    - `id` identifies the rule in a cluster's control API.
+    - If `is_optional` is set, a test does not fail when the rule never applies.
+    - If `fails_whole` is set, the error is for the whole request, not only for the matching items.
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
@@ -142,8 +145,9 @@ class Rule:
         return " ".join(f"{key}={value}" for key, value in settings.items() if key != "name")
 
     def seed_from(self, entropy: Entropy) -> None:
-        """Give the rule its own random generator, so that its random choices do not depend on requests that it does not
-        match.
+        """Give the rule its own random generator, seeded from `entropy`.
+
+        This keeps the rule's random choices independent of the requests that it does not match.
         """
         if self._entropy is None and self.probability < 1:
             self._entropy = SeededEntropy(entropy.randrange(1 << 53))
@@ -195,7 +199,7 @@ class Rule:
 
     @property
     def withholds_request(self) -> bool:
-        """Whether the server never gets the request."""
+        """Whether the rule prevents the request from reaching the server."""
         return self.side == REQUEST and self.do in (DROP, CLOSE)
 
 
@@ -295,7 +299,10 @@ def parse_rule(text: str) -> Rule:
 
 
 def broker_rules(texts: Iterable[str], *, can_release: bool = True) -> list[Rule]:
-    """Parse command-line rules for a broker. Raises RuleError if one is invalid or needs `klamm proxy`."""
+    """Parse command-line fault rules for a broker.
+
+    Raises RuleError if a rule is invalid, or if only `klamm proxy` supports it.
+    """
     rules = [parse_rule(text) for text in texts]
     for rule in rules:
         _check_for_broker(rule)
@@ -310,7 +317,10 @@ def _check_for_broker(rule: Rule) -> None:
 
 
 def checked_rule(settings: Mapping[str, Any]) -> Rule:
-    """Build a broker rule with strict validation: a key that has no effect also raises RuleError."""
+    """Build a fault rule for a broker, with strict validation.
+
+    Raises RuleError if the rule is invalid, or if it has a key that would have no effect.
+    """
     for key, value in settings.items():
         kinds: Any = bool | str if key in ("forward", "optional", "whole") else str if key == "name" else object
         if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):

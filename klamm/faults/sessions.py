@@ -1,6 +1,6 @@
 """Tracks the partitions of Fetch (KIP-227) and ShareFetch (KIP-932) sessions, so that fault rules can match them.
 
-An incremental request lists only the partitions that have changed.
+This is needed because an incremental request lists only the partitions that have changed.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ Key = tuple[str | bytes, int]
 
 
 class FetchSessionTracker:
-    """The partitions of each fetch session.
+    """Tracks the partitions of each fetch session.
 
-    A broker passes `known`, which returns the partitions of a request's session. The proxy has no such callback, and
-    learns the partitions from the requests.
+    A broker passes the callback `known`, which returns the partitions of a request's session. In the proxy, which has
+    no such callback, the tracker learns the partitions from the requests.
     """
 
     def __init__(self, known: Callable[[Any], Collection[Key]] | None = None) -> None:

@@ -22,7 +22,7 @@ CONNECT_MS: Final = 3000.0
 
 
 class NotSentError(OSError):
-    """No connection was made, so the other node has not seen the request."""
+    """Raised when no connection could be made, which means that the other node has not seen the request."""
 
 
 class HttpClient:
@@ -100,7 +100,7 @@ class _Exchange(asyncio.Protocol):
     def require_connection(self) -> None:
         """Fail the request if the connection is not established yet.
 
-        A connection attempt can hang, because a firewall may drop packets instead of refusing them.
+        This is needed because a connection attempt hangs if a firewall drops packets instead of refusing them.
         """
         if self._transport is None:
             self.reply.resolve(NotSentError(f"{self._address} has not accepted the connection in time"))

@@ -32,11 +32,11 @@ class HttpLimits(NamedTuple):
     header_bytes: int = 65536
     body_bytes: int = 16 * 1024 * 1024
     all_bodies_bytes: int = 256 * 1024 * 1024
-    """The total body size of all unanswered requests to a server."""
+    """The maximum total body size of all requests that a server has not answered yet."""
     request_ms: float = 30_000
     """The timeout for receiving a request, from its first byte."""
     idle_ms: float = 120_000
-    """The timeout between two requests on a connection."""
+    """The time for which a connection may stay idle between two requests."""
     connections: int = 1000
 
 
@@ -57,7 +57,8 @@ class BodyMemory:
 class HttpConnection(asyncio.Protocol):
     """An HTTP server connection.
 
-    `closed` is called once with this connection after it has closed. `host` is the listening socket's host.
+    The callback `closed` is called once, with this object, after the connection has closed. `host` is the listening
+    socket's host.
     """
 
     def __init__(
@@ -135,7 +136,7 @@ class HttpConnection(asyncio.Protocol):
     # --- a request
 
     def _advance(self) -> None:
-        """Process the received data, up to the end of a request or of the data."""
+        """Process the received data until a request is complete or no data is left."""
         while self._transport is not None and not self._is_responding and self._is_writable:
             if not self._has_begun():
                 return
@@ -294,17 +295,16 @@ class HttpConnection(asyncio.Protocol):
             self._clock.call_soon(self._advance)  # so that pipelined requests do not starve other clients
 
     def _refuse(self, status: int, message: str) -> None:
-        """Reject an invalid request. The connection is closed, because it is unknown where the next request would
-        start.
-        """
+        """Reject an invalid request and close the connection, because it is unknown where the next request starts."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             self._write(text_response(status, message), closes=True)
         self.close()
 
     def _refuse_body(self, error: RefusedError) -> None:
-        """Reject a request before its body is complete, and discard the rest.
+        """Reject a request before its body is complete, and read and discard the rest of the body.
 
-        Most clients send the whole body before reading, and would lose the response if the connection were reset.
+        The connection is not closed at once, because most clients send the whole body before they read, and would lose
+        the response if the connection were reset.
         """
         assert self._transport is not None
         self._write(with_headers(error.headers, text_response(error.status, error.message)), closes=True)

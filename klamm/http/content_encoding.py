@@ -11,7 +11,7 @@ CODINGS: Final = (GZIP, "deflate")
 _PLAIN: Final = ("", "identity", "none", "binary", "8bit", "utf-8", "utf8", "us-ascii", "iso-8859-1")
 """The `Content-Encoding` values that mean "not compressed".
 
-Some clients put their charset or transfer encoding there.
+The list includes charsets and transfer encodings, because some clients put those in this header.
 """
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 _INPUT_BYTES: Final = 8192
@@ -25,7 +25,10 @@ def coding_of(header: str) -> str:
 
 
 def inflated(body: bytes, coding: str) -> Iterator[bytes]:
-    """Decompress a body with one of `CODINGS`, yielding small pieces. Raises ValueError."""
+    """Decompress a body whose `coding` is one of `CODINGS`, yielding small pieces.
+
+    Raises ValueError if it is corrupt.
+    """
     # Some clients send raw deflate. A zlib header is recognized by its two bytes being a multiple of 31.
     has_header = body[0] & 0x0F == zlib.DEFLATED and int.from_bytes(body[:2]) % 31 == 0
     form = _GZIP_FORMAT if coding == GZIP else zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS

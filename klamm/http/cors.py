@@ -31,10 +31,11 @@ _EXPOSED: Final = ("Access-Control-Expose-Headers", "Allow, Content-Disposition,
 
 
 class OriginPolicy:
-    """HTTP middleware that enforces --http-origin and --http-host. Raises ValueError if a value is invalid.
+    """HTTP middleware that enforces --http-origin and --http-host. Raises ValueError if an option's value is invalid.
 
-    Any web page can make a browser send requests. The page's site then appears in `Origin`, or in `Host` if the site's
-    name resolves to this machine (DNS rebinding). Clients other than browsers are served under any host name.
+    The checks are needed because any web page can make a browser send requests to this server. The page's site then
+    appears in `Origin`, or in `Host` if the site's name resolves to this machine (DNS rebinding). Clients other than
+    browsers are served under any host name.
     """
 
     def __init__(self, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:

@@ -14,7 +14,10 @@ _ITEMS_PER_STEP: Final = 50
 
 
 def json_body(tree: Any) -> Work[bytes]:
-    """Encode `tree` as compact JSON. A long list is encoded in steps if it is `tree` itself or a top-level field."""
+    """Encode `tree` as compact JSON.
+
+    If `tree` or one of its top-level fields is a long list, that list is encoded in steps.
+    """
     pieces: list[bytes] = []
     if isinstance(tree, dict) and any(_is_long(value) for value in tree.values()):
         separator = b"{"

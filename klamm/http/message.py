@@ -16,7 +16,10 @@ TEXT: Final = "text/plain; charset=utf-8"
 
 
 class Request(NamedTuple):
-    """A complete request. `path` stays percent-encoded, as a name can contain `%2F`. Header names are in lower case."""
+    """A complete HTTP request.
+
+    `path` stays percent-encoded, because a path segment can contain `%2F`. Header names are in lower case.
+    """
 
     method: str
     path: str
@@ -39,8 +42,8 @@ class Request(NamedTuple):
 class Response(NamedTuple):
     """An HTTP response. If `content_type` is None, that header is omitted.
 
-    If `stream` is set, it is called after the headers are sent and writes the body instead of `body`. The connection
-    closes when the stream ends.
+    If the callback `stream` is set, `body` is ignored. The callback is called after the headers are sent, and writes
+    the body. The connection closes when the stream ends.
     """
 
     status: int
@@ -56,7 +59,7 @@ Step: TypeAlias = Callable[[Request, Handler], Response | Reply[Response]]
 
 
 def pipeline(steps: Sequence[Step], handler: Handler) -> Handler:
-    """Return a handler that passes each request through the middleware `steps`, in order, to `handler`."""
+    """Return a handler that passes each request through the middleware in `steps`, in order, and then to `handler`."""
 
     def before(following: Handler, step: Step) -> Handler:
         return lambda request: step(request, following)

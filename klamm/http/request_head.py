@@ -1,4 +1,4 @@
-"""Converts a request line and headers to a `Request`, applying the RFC 9112 rules that h11 leaves to its user."""
+"""Converts a request line and headers to a `Request`, and applies the rules of RFC 9112 that h11 does not check."""
 
 from __future__ import annotations
 

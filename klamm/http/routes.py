@@ -34,7 +34,10 @@ class _Node(Generic[H]):
 
 
 class Routes(Generic[H]):
-    """A routing table of path templates, such as `/subjects/{subject}/versions`. Literal segments take precedence."""
+    """A routing table of path templates, such as `/subjects/{subject}/versions`.
+
+    If both a literal segment and a placeholder match, the literal segment takes precedence.
+    """
 
     def __init__(self) -> None:
         self._root: _Node[H] = _Node()

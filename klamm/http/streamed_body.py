@@ -8,7 +8,10 @@ from klamm.runtime.reply import Reply
 
 
 class StreamedBody:
-    """A streamed response body. It ends with `close` or when the client disconnects; both call `on_closed` once."""
+    """A streamed response body.
+
+    The body ends when `close` is called or the client disconnects. In both cases, `on_closed` is called once.
+    """
 
     def __init__(self, send: Callable[[bytes], None], end: Callable[[], None], cut: Callable[[], None]) -> None:
         """Create the body from three callbacks.
@@ -21,7 +24,7 @@ class StreamedBody:
         self.is_open = True
         self.on_closed: Callable[[], None] | None = None
         self.error_text: Callable[[str], str] | None = None
-        """Formats an error message as the body's last piece. None if the body's format cannot express errors."""
+        """A function that formats an error as the body's last piece, or None if the format cannot express errors."""
 
     def write(self, data: bytes) -> None:
         """Send data, unless the body is closed."""
@@ -29,7 +32,10 @@ class StreamedBody:
             self._send(data)
 
     def drained(self) -> Reply[None] | None:
-        """Return a reply that resolves when more can be written or the client is gone, or None if no wait is needed."""
+        """Return a reply to wait for before writing more, or None if there is no need to wait.
+
+        The reply resolves when the send buffer has drained or the client has disconnected.
+        """
         if not self._is_full or not self.is_open:
             return None
         if self._drained is None:
@@ -37,7 +43,7 @@ class StreamedBody:
         return self._drained
 
     def close(self) -> None:
-        """End the body after all written data."""
+        """End the body normally, after the data that has been written so far."""
         if self.is_open:
             self._end()
             self.disconnected()

@@ -1,6 +1,7 @@
-"""A static table of all APIs with their keys, versions and listeners. ApiVersions uses it to avoid importing messages.
+"""A static table of all APIs with their keys, versions and listeners.
 
-The source is the ApiKeys class of Kafka 4.4. Only stable versions are listed, and APIs that have none are left out.
+The ApiVersions handler reads this table, so that it need not import the message classes. The source is the ApiKeys
+class of Kafka 4.4. Only stable versions are listed, and APIs without a stable version are left out.
 """
 
 from __future__ import annotations
@@ -25,11 +26,14 @@ class Api(NamedTuple):
     forwardable: bool
 
     def request_header_version(self, version: int) -> int:
-        """Return 2 if this API version is flexible, otherwise 1."""
+        """Return the request header version for this API version: 2 if it is flexible, and otherwise 1."""
         return 2 if 0 <= self.flexible <= version else 1
 
     def response_header_version(self, version: int) -> int:
-        """Return 1 if this API version is flexible, otherwise 0. ApiVersions always uses header 0 (KIP-511)."""
+        """Return the response header version for this API version: 1 if it is flexible, and otherwise 0.
+
+        ApiVersions always uses header version 0 (KIP-511).
+        """
         return 1 if 0 <= self.flexible <= version and self.key != API_VERSIONS else 0
 
 

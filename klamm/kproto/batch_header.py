@@ -9,11 +9,14 @@ from klamm.kproto.record_encoding import NO_SEQUENCE
 from klamm.tuples import NamedTuple
 
 HEADER: Final = struct.Struct(">qiibIhiqqqhii")
-"""The 61 bytes before the records: base_offset, batch_length, partition_leader_epoch, magic, crc, attributes,
-last_offset_delta, base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count."""
+"""The layout of the 61-byte batch header.
+
+The fields are base_offset, batch_length, partition_leader_epoch, magic, crc, attributes, last_offset_delta,
+base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence and count.
+"""
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12
-"""The bytes that `batch_length` does not include: the base offset and the length itself."""
+"""The number of header bytes that `batch_length` does not count: those of the base offset and of the length itself."""
 MAGIC: Final = 2
 
 # Positions of the fields. The CRC covers everything from ATTRIBUTES_AT on; fields before it can be changed freely.
@@ -108,7 +111,7 @@ class Batch(NamedTuple):
 
     @property
     def compression(self) -> int:
-        """The codec id; 5 to 7 are not defined."""
+        """The id of the batch's compression codec. Kafka does not define the ids 5 to 7."""
         return self.attributes & COMPRESSION_MASK
 
     @property
@@ -128,7 +131,10 @@ class Batch(NamedTuple):
 
     @property
     def delete_horizon_ms(self) -> int | None:
-        """The time after which compaction may remove tombstones and markers (KIP-534), stored in `base_timestamp`."""
+        """The time after which compaction may remove tombstones and markers (KIP-534), or None if it is not set.
+
+        The batch stores this time in `base_timestamp`.
+        """
         return self.base_timestamp if self.attributes & DELETE_HORIZON else None
 
 

@@ -251,5 +251,8 @@ def message_names() -> list[str]:
 
 
 def names_in(file: str) -> tuple[str, ...]:
-    """Return the message names in a non-API module, such as "formats.group_records". Raises KeyError."""
+    """Return the names of the messages that a module declares.
+
+    `file` is a module without requests or responses, such as "formats.group_records". Raises KeyError if it is unknown.
+    """
     return _FILES[file]

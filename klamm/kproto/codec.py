@@ -53,7 +53,10 @@ _step_encoders: dict[tuple[type[Struct], int], Callable[..., Any]] = {}
 def decode_in_steps(
     cls: type[Struct], data: RecordBytes, position: int, version: int
 ) -> Generator[None, None, tuple[Any, int]]:
-    """Decode a large message like `cls.decode_from`, as a generator that yields several times per millisecond."""
+    """Decode a large message incrementally.
+
+    The result is that of `cls.decode_from`, but this generator yields several times per millisecond.
+    """
     decoder = _step_decoders.get((cls, version))
     if decoder is None:
         _check_version(cls, version)
@@ -62,10 +65,10 @@ def decode_in_steps(
 
 
 def encode_in_steps(message: Struct, parts: list[RecordBytes], version: int) -> Generator[None, None, None]:
-    """Encode a large message like `message.encode_to`, as a generator that yields several times per millisecond.
+    """Encode a large message incrementally.
 
-    The caller may drain `parts` between steps. An array of structs may contain pre-encoded bytes, or be an
-    `EncodedElements`.
+    The output is that of `message.encode_to`, but this generator yields several times per millisecond. The caller may
+    drain `parts` between steps. An array of structs may contain pre-encoded bytes, or be an `EncodedElements`.
     """
     cls = type(message)
     encoder = _step_encoders.get((cls, version))
@@ -76,7 +79,10 @@ def encode_in_steps(message: Struct, parts: list[RecordBytes], version: int) -> 
 
 
 class EncodedElements:
-    """An array whose elements are already encoded, many per chunk. Only `encode_in_steps` accepts it."""
+    """An array whose elements are already encoded, and stored in byte chunks that each hold many elements.
+
+    Only `encode_in_steps` accepts such an array.
+    """
 
     def __init__(self) -> None:
         self.chunks: list[bytes] = []

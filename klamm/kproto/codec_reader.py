@@ -1,7 +1,8 @@
-"""Generates the decoder for a message version. Adjacent fixed-width fields become one `struct` call, and arrays loops.
+"""Generates the decoder for a message version.
 
-Nothing is allocated for a count or length before its bytes are read, and every element takes at least one byte, so time
-and memory are O(input size). The limits for arrays and tagged fields are the same as in Kafka's reader.
+Adjacent fixed-width fields become one `struct` call, and arrays become loops. Time and memory are O(input size),
+because a declared count or length allocates nothing until the bytes are read, and because every element takes at least
+one byte. The limits for arrays and tagged fields are the same as in Kafka's reader.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ from klamm.kproto.fields import MISSING, Field, RecordBytes, Struct, UnknownTags
 
 
 def _replace_malformed(error: UnicodeError) -> tuple[str, int]:
-    """Replace a malformed UTF-8 sequence with U+FFFD. As in Java, an encoded surrogate becomes one U+FFFD,
-    not three.
+    """Replace a malformed UTF-8 sequence with U+FFFD.
+
+    As in Java, an encoded surrogate is replaced with one U+FFFD, where Python would use three.
     """
     assert isinstance(error, UnicodeDecodeError)
     data, start = error.object, error.start
@@ -70,7 +72,7 @@ def _read_length(data: RecordBytes, position: int) -> tuple[int, int]:
 
 
 def _read_slice(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[RecordBytes | None, int]:
-    """Read a value with a compact length."""
+    """Read a compact length and that many bytes. Return the bytes, or None for null, and the next position."""
     length, position = _read_length(data, position)
     if length < 1:
         if is_nullable:
@@ -195,9 +197,10 @@ compact length on the slow path.
 
 
 class Decoder(Source):
-    """Generates `decode(b, p) -> (message, position)`, or a generator function with that result.
+    """Generates the function `decode(b, p) -> (message, position)`, or a generator function with the same result.
 
-    Slices are not bounds-checked. If one overruns the data, the next read or the final check fails.
+    The generated code does not check the bounds of slices, because a slice that overruns the data makes the next read
+    or the final check fail.
     """
 
     method = "unpack_from"
@@ -372,7 +375,7 @@ class Decoder(Source):
         self.depth -= opened
 
     def numbers_in_steps(self, code: str, target: str) -> None:
-        """Emit code for an array of fixed-width elements, which reads many at a time."""
+        """Emit code that reads an array of fixed-width elements, many elements at a time."""
         out, width = self.fresh("a"), struct.calcsize(">" + code)
         self.line(f"{target} = {out} = []")
         self.line("while n:")

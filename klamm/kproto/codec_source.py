@@ -1,10 +1,10 @@
 """Code shared by the decoder and encoder generators: formats, errors, and the `Source` builder.
 
-Generated code uses short names: `b` for the data, `p` the position, `o` the message, `n` a length, `r` an array's
-range, and `c` the element count. It is added to `linecache`, so tracebacks and debuggers show it.
+Generated code uses short names: `b` is the data, `p` the position, `o` the message, `n` a length, `r` an array's range,
+and `c` the element count. The generated source is added to `linecache`, so that tracebacks and debuggers show it.
 
-Compile time adds to startup and grows with the size of the code, so only common cases are inlined. Long values call a
-helper, and the code for tagged fields is compiled when a message first has one.
+Only common cases are inlined, because compile time adds to startup and grows with the size of the code. Long values are
+handled by a helper function, and the code for tagged fields is compiled when a message first has such a field.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ ELEMENTS_MAX = 1_000_000
 TAGS_MAX = 10_000
 """The maximum number of tagged fields in a decoded struct."""
 STEP_ELEMENTS = 128
-"""The number of array elements between two yields. It must be a power of 2."""
+"""The number of array elements that an incremental codec processes between two yields. It must be a power of 2."""
 STEP_NUMBERS = 16384
-"""The number of elements between two yields in numeric arrays, which are packed and unpacked in bulk."""
+"""The number of elements of a numeric array that an incremental codec packs or unpacks between two yields."""
 
 
 def bad_null(name: str) -> ProtocolError:
@@ -48,7 +48,10 @@ def bad_length(name: str, length: int) -> ProtocolError:
 
 
 class ArrayLayouts(dict[int, Callable[..., Any]]):
-    """Maps an element count to the function that packs or unpacks such an array. Small counts are cached."""
+    """Maps an element count to the function that packs or unpacks an array of that length.
+
+    Only the functions for small counts are cached.
+    """
 
     __slots__ = ("_code", "_method")
 
@@ -64,10 +67,10 @@ class ArrayLayouts(dict[int, Callable[..., Any]]):
 
 
 class Source:
-    """Collects the lines of a function and its constants.
+    """Collects the source lines of a generated function, and the constants that it uses.
 
-    Adjacent fixed-width fields are collected in `pending` as (struct format, target or expression), and become one call
-    before the next field of variable width.
+    Adjacent fixed-width fields are collected in `pending`, as pairs of a struct format and a target or expression. They
+    are emitted as one `struct` call before the next field of variable width.
     """
 
     method: Literal["pack", "unpack_from"]
@@ -114,9 +117,9 @@ class Source:
         return name
 
     def layout(self, formats: list[str]) -> tuple[str, int]:
-        """Bind a function that packs or unpacks these fields in one call.
+        """Add a function to the generated code's scope that packs or unpacks the fields in `formats` in one call.
 
-        Return its name and the fields' total size.
+        Return the function's name and the fields' total size.
         """
         layout = struct.Struct(">" + "".join(formats))
         name = f"{self.method}_{''.join(formats)}".replace("?", "B_")
@@ -128,7 +131,10 @@ class Source:
         return self.constant("L", known)
 
     def later(self, compile_: Callable[[], Callable[..., Any]]) -> str:
-        """Bind a function that is compiled on its first call, and return its name."""
+        """Add a function to the generated code's scope that is compiled on its first call.
+
+        Return the function's name.
+        """
         name, scope = self.fresh("T"), self.scope
 
         def first_call(*arguments: Any) -> Any:

@@ -55,7 +55,7 @@ class _Lengths(dict[int, bytes]):
 
 
 def _cut_message(text: str) -> bytes:
-    """Encode an error message, truncating it to the string limit, since it may quote long input."""
+    """Encode an error message, and truncate it to the maximum string length, because it may quote long input."""
     data = text.encode()
     return data if len(data) <= STRING_LIMIT else data[: STRING_LIMIT - 3].decode("utf-8", "ignore").encode() + b"..."
 
@@ -164,7 +164,7 @@ class Encoder(Source):
         return self.finish(header, f"except REFUSED as x: raise unwritable(locals(), {self.version}, x) from x", part)
 
     def chunk(self, *expressions: str) -> None:
-        """Add `expressions` to `chunks`, after first turning the pending fixed-width fields into one chunk."""
+        """Pack the pending fixed-width fields into one chunk, and then append `expressions` to `chunks`."""
         if self.pending:
             name, _ = self.layout([f for f, _ in self.pending])
             self.chunks.append(f"{name}({', '.join(x for _, x in self.pending)})")
@@ -172,7 +172,7 @@ class Encoder(Source):
         self.chunks += expressions
 
     def flush(self) -> None:
-        """Emit the statement for the chunks and the pending fields."""
+        """Emit the statement that appends the collected chunks and the pending fields to the output list `parts`."""
         self.chunk()
         if len(self.chunks) == 1:
             self.line(f"parts.append({self.chunks[0]})")
@@ -181,9 +181,9 @@ class Encoder(Source):
         self.chunks = []
 
     def length(self, field: Field, source: str, name: str) -> str:
-        """Emit the length of a byte string or array, binding the value to `name`.
+        """Emit the length prefix of a byte string or array, and assign the value to the variable `name`.
 
-        Return an expression for its content.
+        Return an expression for the value's content.
         """
         if not field.nullable_in(self.version):
             null, length = "", f"len({name} := {source})"

@@ -89,7 +89,7 @@ def codec_id(name: str) -> int:
 
 
 def compress(codec: int, data: _Bytes, level: int | None = None) -> bytes:
-    """Compress `data` like Kafka's producers. If `level` is None, Kafka's default for the codec is used."""
+    """Compress `data` in the format of Kafka's producers. If `level` is None, Kafka's default level is used."""
     if codec == NONE:
         return bytes(data)
     if codec == GZIP:
@@ -113,16 +113,16 @@ def decompress(
     *,
     ignore_lz4_header_checksum: bool = False,
 ) -> bytes:
-    """Decompress `data` to at most `size_bytes_max`. Raises CompressionError.
+    """Decompress `data`. Raises CompressionError if it is invalid or expands to more than `size_bytes_max`.
 
-    `ignore_lz4_header_checksum` is for message sets of version 0, whose writers computed that checksum wrongly.
+    Set `ignore_lz4_header_checksum` for message sets with magic 0, whose writers computed that checksum wrongly.
     """
     parts = list(decompressed(codec, data, size_bytes_max, ignore_lz4_header_checksum=ignore_lz4_header_checksum))
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
 def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | None:
-    """Decompress with minimal overhead, for a `size_bytes_max` of up to a megabyte.
+    """Decompress a small payload with minimal overhead. `size_bytes_max` should be at most a megabyte.
 
     Return None in the cases where `decompress` would raise an error.
     """
@@ -213,9 +213,10 @@ def _compress_snappy(data: memoryview) -> bytes:
 
 
 def _decompress_snappy(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
-    """Read a xerial stream, or a raw block as librdkafka and Go clients write it. Kafka accepts both.
+    """Decompress snappy data, which is either a xerial stream or a raw block. Kafka accepts both.
 
-    Like snappy-java, this ignores the version numbers in the header of the stream.
+    librdkafka and Go clients write raw blocks. Like snappy-java, this ignores the version numbers in the stream's
+    header.
     """
     if len(data) < len(_XERIAL_HEADER) or bytes(data[:8]) != _XERIAL_MAGIC:
         yield _snappy_block(data, size_bytes_max, size_bytes_max)
@@ -274,7 +275,10 @@ def _compress_lz4_with_cramjam(data: _Bytes, level: int) -> bytes:
 
 
 def _lz4_blocks(frame: bytes) -> Iterator[tuple[int, int]]:
-    """Yield each block's start and end, including its size prefix but not its checksum. The end mark comes last."""
+    """Yield the start and end position of each block in an lz4 frame, and finally those of the frame's end mark.
+
+    A block's range includes its size prefix but not its checksum.
+    """
     start, checksum_bytes = 15 if frame[4] & 8 else 7, 4 if frame[4] & 16 else 0
     while size := int.from_bytes(frame[start : start + 4], "little"):
         end = start + 4 + (size & 0x7FFFFFFF)  # the highest bit means that the block is not compressed
@@ -284,7 +288,10 @@ def _lz4_blocks(frame: bytes) -> Iterator[tuple[int, int]]:
 
 
 def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bool) -> Iterator[bytes]:
-    """Read one frame; bytes after it are ignored. As in Kafka, blocks must be independent, without a dictionary."""
+    """Decompress one lz4 frame, and ignore any bytes after it.
+
+    As in Kafka, the frame's blocks must be independent and must not use a dictionary.
+    """
     if len(data) < 7 or data[:4] != _LZ4_MAGIC or data[4] & 0xE3 != 0x60:
         raise CompressionError("not an lz4 frame with independent blocks")
     if ignore_header_checksum:
@@ -314,7 +321,7 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
 
 
 def _with_lz4_header_checksum(data: bytes) -> bytes:
-    """Replace the header by one with a valid checksum and without the content size."""
+    """Return the lz4 frame with a new header that has a valid checksum and omits the content size."""
     flags = data[4]
     if data[5] & 0x8F or data[5] < 0x40:
         raise CompressionError("lz4 frame with an unknown block size")
@@ -342,9 +349,9 @@ def _compress_zstd(data: _Bytes, level: int) -> bytes:
 def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
     """Decompress concatenated zstd frames.
 
-    Only `decompressobj` detects truncated input, but it returns all of a call's output at once. Each call therefore
-    gets only a small piece of input, so that the output stays within bounds even at the maximum compression ratio (a
-    128 KB block from four bytes). The pieces shrink while the ratio is high.
+    This uses `decompressobj`, because no other API detects truncated input. Since `decompressobj` returns all of a
+    call's output at once, each call gets only a small piece of input. The output then stays within bounds even at the
+    maximum compression ratio (a 128 KB block from four bytes). The pieces shrink while the ratio is high.
     """
     if not data:  # as in Kafka, no frame means no bytes
         return
@@ -376,10 +383,10 @@ def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
 
 
 def _decompress_with_cramjam(codec_name: str, data: _Bytes, size_bytes_max: int) -> Iterator[bytes]:
-    """Decompress with cramjam, which cannot resume when its output buffer is full.
+    """Decompress with cramjam, yielding the output in pieces.
 
-    Each attempt restarts with a buffer four times as large and yields only the new part, so a reader that stops early
-    causes little work.
+    cramjam cannot resume when its output buffer is full. Each attempt therefore restarts with a buffer four times as
+    large, and yields only the new part, so a reader that stops early causes little work.
     """
     cramjam = _cramjam(codec_name)
     output = bytearray()

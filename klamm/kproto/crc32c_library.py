@@ -1,6 +1,7 @@
 """Loads the C extension of the `crc32c` library without importing its package, to speed up startup.
 
-The package reads its version with `importlib.metadata`, which imports 50 modules, among them `email` and `zipfile`.
+Importing the package is slow because it reads its version with `importlib.metadata`, which imports 50 modules, among
+them `email` and `zipfile`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The highest API versions that earlier Kafka releases serve, for the APIs that klamm's brokers support.
 
 The data comes from the ApiKeys class in kafka-clients X.Y.0, read by `python -m compat.recording.api_versions`. Only
-stable versions count. Up to 3.6 they are a ZooKeeper broker's, and from 3.7 a KRaft broker's.
+stable versions count. The versions are those of a ZooKeeper-mode broker up to Kafka 3.6, and those of a KRaft broker
+from 3.7 on.
 """
 
 from __future__ import annotations

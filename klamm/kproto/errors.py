@@ -1,7 +1,7 @@
 """Kafka's error codes: a constant per code, and a table of name, retriable flag and default message.
 
-Plain integers, because they are written on the wire as they are and compared on the hot path.
-Source: the protocol guide's table of error codes.
+The codes are plain integers, not an enum, because they are written to the wire and compared on the hot path. The source
+is the table of error codes in Kafka's protocol guide.
 """
 
 from __future__ import annotations
@@ -367,7 +367,7 @@ _MESSAGES: Final[dict[int, str]] = {
     "the error message for details.",
     CONTROLLER_ID_NOT_REGISTERED: "The given controller ID was not registered.",
 }
-"""Kafka's default messages: responses contain them, and tests of clients compare them."""
+"""Kafka's default message for each error code. The wording must match, because clients' test suites compare it."""
 
 _NAMES: Final[dict[int, str]] = {
     value: name for name, value in list(globals().items()) if name.isupper() and type(value) is int
@@ -411,7 +411,7 @@ class KafkaError(Exception):
 
 
 class CodeOnlyError(KafkaError):
-    """An error for which Kafka sends only the code."""
+    """An error whose response contains only the error code and no message, as in Kafka."""
 
     @property
     def sent(self) -> None:

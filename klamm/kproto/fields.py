@@ -88,13 +88,13 @@ def v(
     """Declare the properties of a field.
 
     - `versions` are the versions that have the field.
-    - `nullable` are the versions in which it can be null, if not all of them.
-    - `tag` is its tag number, and `tagged` the versions in which it is tagged (by default `versions`).
-    - `ignorable` makes other versions drop the field silently. Otherwise they reject a non-default value.
-    - `flexible=False` disables the compact encoding, as for the client id in the request header.
+    - `nullable` are the versions in which the field can be null. It is only needed if that is not all versions.
+    - `tag` is the field's tag number, and `tagged` the versions in which it is tagged (by default `versions`).
+    - If `ignorable` is true, versions without the field drop it silently. Otherwise they reject a non-default value.
+    - `flexible=False` disables the compact encoding. The client id in the request header needs this.
     - `encoded=True` lets an array of structs also hold bytes from `encode_struct` for the same version, so that parts
       shared by many responses can be cached.
-    - `formerly` maps the field's names in earlier Kafka releases, which still work, to the versions that had them.
+    - `formerly` maps the field's names in earlier Kafka releases to the versions that had them. These names still work.
     """
     return FieldSpec(versions, default, nullable, tag, tagged, ignorable, flexible, encoded, formerly)
 
@@ -298,7 +298,7 @@ def _former_name(name: str) -> property:
 
 
 def _compile_init(cls: type[Struct]) -> Callable[..., None]:
-    """Compile a straight-line `__init__` with a keyword for each field, when a class is first instantiated."""
+    """Compile an `__init__` that has a keyword argument for each field. This runs when `cls` is first instantiated."""
     scope: dict[str, Any] = {"M": MISSING}
     parameters, body = [], ["    self.unknown_tagged_fields = unknown_tagged_fields"]
     for i, field in enumerate(cls.__schema__.fields):

@@ -1,8 +1,8 @@
 """Splits a connection's bytes into frames and parses their headers, without doing I/O.
 
 A frame is an int32 size followed by that many bytes: a request or response header, then the body. All connections of an
-event loop share one scratch buffer. A frame that does not fit gets its own buffer, either a recycled one or a new one
-that grows as bytes arrive. A peer that merely announces 100 MiB therefore uses little memory.
+event loop share one scratch buffer. A frame that does not fit into it gets its own buffer, either a recycled one or a
+new one. A new buffer grows only as bytes arrive, so a peer that merely announces 100 MiB uses little memory.
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ class RequestHeader(NamedTuple):
 
 
 def read_api(frame: memoryview) -> tuple[int, int, int]:
-    """Read the API key, version and correlation id, which suffice to reject a request. Raises ProtocolError."""
+    """Read a request's API key, version and correlation id, which is all that is needed to reject the request.
+
+    Raises ProtocolError if the frame is too short.
+    """
     try:
         return _HEADER_START(frame)
     except struct.error:
@@ -50,7 +53,10 @@ def read_api(frame: memoryview) -> tuple[int, int, int]:
 
 
 def read_request_header(frame: memoryview) -> RequestHeader:
-    """Read header version 1 or 2, depending on the API and its version. Raises ProtocolError, also for unknown APIs."""
+    """Read a request header, whose version (1 or 2) depends on the API and its version.
+
+    Raises ProtocolError if the header is malformed or the API is unknown.
+    """
     try:
         key, version, correlation_id, size = _HEADER.unpack_from(frame)
         api = APIS.get(key)
@@ -92,7 +98,10 @@ def response_prefix(size: int, correlation_id: int, header_version: int) -> byte
 
 
 class SpareBuffers:
-    """A pool of large frame buffers. Allocating fresh memory takes longer than reading the bytes into it."""
+    """A pool of large frame buffers.
+
+    They are reused because allocating fresh memory takes longer than reading the bytes into it.
+    """
 
     __slots__ = ("_buffers", "_size")
 
@@ -110,7 +119,7 @@ class SpareBuffers:
         return None
 
     def put(self, buffer: bytearray) -> None:
-        """Return a buffer to the pool, even if it still has views. The oldest are dropped when the pool is full."""
+        """Return a buffer to the pool, even if memoryviews still refer to it. A full pool drops its oldest buffers."""
         self._buffers.append(buffer)
         self._size += len(buffer)
         while self._size > _SPARE_BYTES_MAX:
@@ -131,10 +140,11 @@ class FrameReader:
     """Splits the bytes of one connection into frames.
 
     Read n bytes into `buffer()`, then call `received(n)` to get the complete frames. The frames are views that are
-    valid only until the next call to `buffer()`. If `owned` is true, the frame has its own buffer and stays valid.
+    valid only until the next call to `buffer()`. The exception is a frame with its own buffer, which stays valid; the
+    attribute `owned` is then true.
 
-    Only readers on the same event loop may share `scratch` and `spares`, because reading and splitting are separate
-    steps.
+    Only readers on the same event loop may share `scratch` and `spares`, because another thread could overwrite the
+    buffer between the read and the call to `received`.
     """
 
     __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "error", "is_large", "owned", "size_max", "tail")
@@ -144,14 +154,17 @@ class FrameReader:
         self._spares = spares or SpareBuffers()
         self.size_max = size_max
         self.tail = b""
-        """The start of an incomplete frame that fits the scratch buffer."""
+        """The bytes received so far of an incomplete frame that is small enough for the scratch buffer."""
         self._big: bytearray | None = None
         self.is_large = False
         """Whether the incomplete frame has its own buffer."""
         self._have = self._need = 0
         self.owned = False
         self.error: ProtocolError | None = None
-        """The error for a frame size that is negative or above the limit, or None. All earlier frames are valid."""
+        """The error for a frame size that is negative or above the limit, or None.
+
+        Frames before the error are valid.
+        """
 
     @property
     def pending_bytes(self) -> int:
@@ -177,7 +190,10 @@ class FrameReader:
         return memoryview(self._big)[self._have : self._need]
 
     def small_buffer(self, size: int) -> memoryview:
-        """Return a read buffer of at most `size` bytes that grows slowly, for use when memory is low."""
+        """Return a read buffer of at most `size` bytes. Use this instead of `buffer` when memory is low.
+
+        It makes the frame's own buffer grow in smaller steps.
+        """
         if self._big is not None and self._have == len(self._big):
             growth = max(size, self._have // 4)
             self._big = self._big + bytes(min(_rounded(self._need) - self._have, growth))

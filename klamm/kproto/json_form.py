@@ -28,8 +28,8 @@ def json_name(name: str) -> str:
 def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = False) -> dict[str, Any]:
     """Convert a message or struct to JSON.
 
-    With `former_keys`, a field that Kafka has renamed also appears under its old keys, for programs that read klamm's
-    output.
+    If `former_keys` is true, a field that Kafka has renamed also appears under its old keys, so that programs that read
+    klamm's output keep working.
     """
     out: dict[str, Any] = {}
     for field in struct.__schema__.fields:
@@ -161,7 +161,7 @@ def _collect_tags(struct: Struct, path: list[str | int], tags: list[dict[str, An
 
 
 def add_unknown_tags(message: Message, tags: list[dict[str, Any]]) -> None:
-    """Add unknown tagged fields, in the form of `unknown_tags`, to a message."""
+    """Add unknown tagged fields to a message. `tags` has the format that `unknown_tags` returns."""
     for entry in tags:
         target: Any = message
         for step in entry["path"]:

@@ -42,9 +42,9 @@ _PEEK_RATIO: Final = 100
 def read_batch(view: memoryview) -> Batch:
     """Read a legacy message as a batch.
 
-    A compressed set is decompressed, because only its first inner message has the base offset. Splitting a buffer must
-    always be cheap, so if decompression fails or needs much memory, the wrapper's offset is used as the base offset.
-    `iter_records` raises any error later.
+    A compressed message set is decompressed, because only its first inner message has the base offset. If decompression
+    fails or needs much memory, the wrapper message's offset is used instead, because splitting a buffer into batches
+    must always be cheap. `iter_records` raises any error later.
     """
     offset, size, crc, magic, attributes = _MESSAGE.unpack_from(view)
     timestamp = _timestamp(view, magic)
@@ -127,10 +127,11 @@ def _record(view: memoryview, offset: int, append_time: int | None) -> Record:
 
 
 def _inner_records(view: memoryview, size_bytes_max: int) -> list[Record]:
-    """Return the records of the compressed set in `view`, which must have at least one.
+    """Return the records of the compressed message set in `view`, which must contain at least one record.
 
-    Magic 0 has absolute offsets. Magic 1 has offsets relative to the first message, and the wrapper has the absolute
-    offset of the last. Some producers leave the wrapper's offset at 0, in which case the offsets are absolute.
+    With magic 0, the inner messages have absolute offsets. With magic 1, their offsets are relative to the first
+    message, and the wrapper has the absolute offset of the last message. Some producers leave the wrapper's offset at
+    0, in which case the inner offsets are absolute.
     """
     offset, _, _, magic, attributes = _MESSAGE.unpack_from(view)
     codec = attributes & COMPRESSION_MASK

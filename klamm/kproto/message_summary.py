@@ -43,7 +43,7 @@ class TopicNames:
         self._names: dict[bytes, str] = {}
 
     def learn(self, message: Message) -> None:
-        """Remember the topics of a response that has names and ids."""
+        """Remember the topic names and ids in a response, for the topics that have both."""
         for topic in getattr(message, "topics", None) or ():
             topic_id, name = getattr(topic, "topic_id", ZERO_UUID), getattr(topic, "name", None)
             if name and topic_id != ZERO_UUID:
@@ -54,7 +54,10 @@ class TopicNames:
 
 
 class MessageSummary:
-    """A message's summary. `topics` maps names to partitions, and `details` lists other notable values as strings."""
+    """A summary of a message.
+
+    `topics` maps topic names to their partitions, and `details` lists the message's other notable values as strings.
+    """
 
     def __init__(self) -> None:
         self.topics: dict[str, list[int]] = {}
@@ -158,7 +161,10 @@ def errors_in(message: Message, names: TopicLookup, count_max: int | None = None
 
 
 def has_errors(struct: Any) -> bool:
-    """Return whether `errors_in` would find an error, but much faster. Both skip pre-encoded parts."""
+    """Return whether `errors_in` would find an error. This is much faster than calling `errors_in`.
+
+    Both functions skip the parts of a message that are already encoded.
+    """
     if type(struct) is bytes:
         return False
     codes, arrays = _error_places(struct.__schema__)

@@ -1,8 +1,8 @@
 """Decodes records to JSON values. There is a decoder for each of Kafka's internal topics, and one for text.
 
 The result resembles the output of kafka-dump-log. Messages have the form of Kafka's JSON converters. The decoded key
-includes the record type, and the decoded value includes the version. Nothing is raised: the result for an unreadable
-record has an `error`.
+includes the record type, and the decoded value includes the version. A decoder never raises: if a record is unreadable,
+the result has an `error`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
 class DecodedRecord(NamedTuple):
-    """A record's key and value as JSON values, or None for null. `error` says why they could not be decoded."""
+    """A record's key and value as JSON values. A null key or value is None. `error` says why decoding failed."""
 
     key: Any = None
     value: Any = None

@@ -1,7 +1,7 @@
 """Reads and writes the records of version 2 batches, and defines the errors for corrupt batches.
 
-The loops run once per record, so they use local names and inline one-byte varints. Import these names from
-`records.py`, not from here.
+The loops run once per record, so for speed they use local variables and inline one-byte varints. Import this module's
+functions and classes from `records.py`, not from here.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _new = tuple.__new__  # takes a third of the time of the constructor
 
 
 def wrap(value: int) -> int:
-    """Wrap to int64, like Java's arithmetic."""
+    """Wrap `value` around to the int64 range, as an overflow does in Java."""
     return ((value + _INT64_MAX + 1) & 0xFFFFFFFFFFFFFFFF) - _INT64_MAX - 1
 
 

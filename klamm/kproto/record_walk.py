@@ -1,7 +1,7 @@
-"""Validates the records of a produced batch like Kafka's broker, without creating objects.
+"""Validates the records of a produced batch as Kafka's broker does, without creating an object for each record.
 
-`walk` is the native implementation (`record_walk.c`, about 10 ns per record) if that was built, otherwise
-`walk_in_python` (about 1 us). Both return the same result for any input.
+`walk` is the native implementation (`record_walk.c`, about 10 ns per record) if that was built, and otherwise
+`walk_in_python` (about 1 us per record). Both return the same result for any input.
 """
 
 from __future__ import annotations
@@ -31,11 +31,14 @@ TOO_LONG: Final = 6
 LENGTH_MAX: Final = (1 << 31) - 1
 
 Walked = tuple[int, int, int, int, int]
-"""The result of a walk: (verdict, index, position, timestamp, offset delta).
+"""The result of validating a batch's records: (verdict, index, position, timestamp, offset delta).
+
+The values after the verdict depend on the verdict:
 
 - For SOUND and OUT_OF_ORDER: the record count, the end position, the highest timestamp (-1 if none), and -1.
-- For WITHOUT_KEY and OUT_OF_TIME: the record's index, the position after it, its timestamp and its offset delta.
-- For other verdicts: the record's index, its position, -1 and -1.
+- For WITHOUT_KEY and OUT_OF_TIME: the invalid record's index, the position after it, its timestamp and its offset
+  delta.
+- For other verdicts: the invalid record's index, its position, -1 and -1.
 """
 
 
@@ -53,9 +56,9 @@ def walk_in_python(
 ) -> Walked:
     """Validate the records in `data`, and stop at the first invalid record.
 
-    The walk starts at `position`, with record number `index` of `count`. Timestamps must be -1 or within [`earliest`,
-    `latest`]. If `has_exact_lengths` is false, a record's declared length is not compared with the size of its fields.
-    Kafka also skips that check when it does not recompress a batch.
+    The batch has `count` records. Validation starts with record number `index`, which begins at `position`. Timestamps
+    must be -1 or within [`earliest`, `latest`]. If `has_exact_lengths` is false, a record's declared length is not
+    compared with the size of its fields. Kafka also skips that check when it does not recompress a batch.
     """
     verdict, highest = SOUND, -1
     end = len(data)

@@ -1,8 +1,8 @@
 """Splits, validates, reads and builds record batches of version 2.
 
-Splitting and validating neither parse individual records nor copy. Hot paths can unpack `HEADER` themselves and change
-fields in place. Importing this module loads no compression or CRC library. The same functions also read versions 0 and
-1, through `legacy_records.py`.
+Splitting a buffer into batches and validating a batch do not parse individual records, and copy no bytes. Hot paths can
+unpack `HEADER` themselves and change fields in place. Importing this module loads no compression or CRC library. The
+same functions also read versions 0 and 1, through `legacy_records.py`.
 """
 
 from __future__ import annotations
@@ -88,7 +88,8 @@ def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
 crc32c: Callable[..., int] = native.c.crc32c if native.IS_ON and native.c.HAS_FAST_CRC32C else _load_crc32c
 """Computes the CRC-32C of data, continuing from an earlier value.
 
-Always call it as `records.crc32c`: without native code, the first call loads the library and rebinds this name.
+Always call it as `records.crc32c` instead of importing the name. If the native extension is not used, the first call
+loads the CRC library and rebinds this name.
 """
 
 
@@ -149,8 +150,8 @@ def validate_batch(view: RecordBytes) -> Batch:
 def validate_produced(batch: Batch) -> None:
     """Check Kafka's rules for produced batches. Raises InvalidRecord.
 
-    The batch must have records, contiguous offsets and no control records. With a producer id, it needs a sequence
-    number.
+    The batch must have at least one record, contiguous offsets and no control records. If it has a producer id, it must
+    also have a sequence number.
     """
     if batch.magic != MAGIC:
         raise InvalidRecord(f"producers must use batch version {MAGIC}, not {batch.magic}")
@@ -167,7 +168,10 @@ def validate_produced(batch: Batch) -> None:
 def set_offset_and_epoch(
     buffer: bytearray | memoryview, base_offset: int, partition_leader_epoch: int, at: int = 0
 ) -> None:
-    """Set the base offset and leader epoch of the batch at `at`. The CRC does not cover them."""
+    """Set the base offset and leader epoch of the batch that starts at position `at` in `buffer`.
+
+    The CRC needs no update, because it does not cover these fields.
+    """
     _INT64.pack_into(buffer, at, base_offset)
     _INT32.pack_into(buffer, at + PARTITION_LEADER_EPOCH_AT, partition_leader_epoch)
 
@@ -204,7 +208,10 @@ def payload(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_M
 
 
 def with_payload(batch: Batch, data: RecordBytes, compression: int, compression_level: int | None = None) -> bytearray:
-    """Copy `batch`, replacing its records with `data` compressed by `compression`. `data` must match the header."""
+    """Return a copy of `batch` whose records are replaced by `data`, compressed with the codec `compression`.
+
+    The caller must ensure that `data` matches the batch's header, for example its record count.
+    """
     body = codecs.compress(compression, data, compression_level)
     built = bytearray(batch.view[:HEADER_SIZE]) + body
     _INT32.pack_into(built, BATCH_LENGTH_AT, len(built) - LOG_OVERHEAD)
@@ -216,8 +223,9 @@ def with_payload(batch: Batch, data: RecordBytes, compression: int, compression_
 def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> Iterator[Record]:
     """Yield the records of `batch`, including control records, with absolute offsets and effective timestamps.
 
-    The batch is decompressed when the first record is requested. Corruption raises InvalidRecord or CompressionError
-    after the intact records have been yielded, or before the first record if the batch is compressed.
+    The batch is decompressed when the first record is requested. Corruption raises InvalidRecord or CompressionError.
+    For an uncompressed batch, the intact records are yielded before the error. For a compressed batch, the error is
+    raised before the first record.
     """
     if batch.magic != MAGIC:
         from klamm.kproto import legacy_records
@@ -340,10 +348,10 @@ def build_batch(
 def build_plain_batch(
     pairs: Sequence[tuple[bytes, bytes | None]], timestamp: int, compression: int, producer: tuple[int, int] | None
 ) -> bytes:
-    """Build a batch from (key, value) pairs with one timestamp and base offset 0, twice as fast as `build_batch`.
+    """Build a batch from (key, value) pairs. All records get the same `timestamp`, and the base offset is 0.
 
-    Coordinators use this. `producer` is the (id, epoch) of a transactional batch. As in Kafka, the base sequence is 0
-    even without a producer.
+    Coordinators use this function because it is twice as fast as `build_batch`. `producer` is the (id, epoch) of a
+    transactional batch, or None. As in Kafka, the base sequence is 0 even if there is no producer.
     """
     parts: list[bytes] = []
     for delta, (key, value) in enumerate(pairs):

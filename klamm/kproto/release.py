@@ -6,4 +6,4 @@ from typing import Final
 
 KAFKA_VERSION: Final = "4.4.0"
 KAFKA_RELEASE: Final = KAFKA_VERSION.rpartition(".")[0]
-"""The version without its patch number, as in the names of feature levels."""
+"""The Kafka version without its patch number, in the form that the names of feature levels use."""

@@ -19,7 +19,7 @@ TopicPartition = tuple[str, int]
 
 
 class ReachedAddress(NamedTuple):
-    """The address at which a client has reached this node (`node_id`)."""
+    """The host and port at which a client has connected to this node. `node_id` is this node's id."""
 
     node_id: int
     host: str
@@ -51,7 +51,10 @@ def located(reached: ReachedAddress | None, node_id: int, host: str, port: int) 
 
 
 class LongPoll:
-    """Per-connection state that lets a long-polling request respond early when the next request arrives."""
+    """Per-connection state that lets a long-polling request, such as a Fetch, stop waiting early.
+
+    The request stops waiting when the connection's next request arrives.
+    """
 
     __slots__ = ("end", "is_followed", "is_java", "is_kafka_python", "last_heartbeat")
 
@@ -118,14 +121,15 @@ class RequestContext:
         is_forwarded: bool = False,
         long_poll: LongPoll | None = None,
     ) -> None:
-        """Create a context.
+        """Create a request context.
 
-        - `reached` is None if the listener's clients get the registered addresses.
+        - `reached` is the address at which the client connected. It is None if the listener gives its clients the
+          nodes' registered addresses.
         - `is_encrypted` means that this process reads the response to encrypt it, so the response must not contain
           views of memory-mapped files.
         - `is_token` means that the client has authenticated with a delegation token.
         - `is_forwarded` means that a broker has forwarded the request in an Envelope.
-        - `long_poll` is None if the request waits exactly as long as in Kafka.
+        - `long_poll` lets the request stop waiting early. If it is None, the request waits as long as in Kafka.
         """
         self.api_key = api_key
         self.api_version = api_version
@@ -143,5 +147,6 @@ class RequestContext:
         self.may_be_native = False
         """Whether native code may encode the response.
 
-        This requires that the native module is built, and that no policy inspects the response.
+        This requires that the native module is built, and that no policy, such as the authorizer or a fault rule,
+        inspects the response.
         """

@@ -1,4 +1,4 @@
-"""Kafka's UUIDs: 16 bytes in messages, URL-safe base64 without padding as text."""
+"""Converts Kafka's UUIDs between their two forms: 16 bytes in messages, and unpadded URL-safe base64 in text."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Zigzag varints, for lengths, deltas and counts in records of version 2.
 
-Readers return (value, next position). They raise IndexError at the end of the data and ValueError for a varint that is
-too long, so loops can catch both once. Unsigned varints of flexible messages are in `codec_reader.py` and
-`codec_writer.py`.
+The read functions return (value, next position). They raise IndexError at the end of the data, and ValueError for a
+varint that is too long, so that a single `try` around a loop can catch both. The unsigned varints of flexible messages
+are handled in `codec_reader.py` and `codec_writer.py`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ from collections.abc import Mapping
 from klamm.kproto.schema import RecordBytes
 
 ONE_BYTE: tuple[int, ...] = tuple((n >> 1) ^ -(n & 1) for n in range(128))
-"""The decoded value of each one-byte varint, indexed by the byte. Hot loops call a reader only for longer varints."""
+"""The decoded value of each one-byte varint, indexed by the byte.
+
+Hot loops use this table, and call `read_varint` only for longer varints.
+"""
 _FORMS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 
 
@@ -80,4 +83,7 @@ class _Varints(dict[int, bytes]):
 
 
 VARINT: Mapping[int, bytes] = _Varints()
-"""A lookup table equivalent to `write_varint`, which saves hot loops a call for small numbers."""
+"""A lookup table that maps a number to the result of `write_varint`.
+
+Hot loops use it to avoid a function call for small numbers.
+"""

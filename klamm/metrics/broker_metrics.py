@@ -182,7 +182,7 @@ class BrokerMetrics:
 
 
 def _both(name: str) -> tuple[str, str]:
-    """Return a counter's two names, under Strimzi's and under Confluent's JMX exporter rules."""
+    """Return a counter's two names: the one that Strimzi's JMX exporter rules produce, and the one from Confluent's."""
     return f"{name}_total", f"{name}persec"
 
 

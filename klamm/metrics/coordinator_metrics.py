@@ -19,10 +19,10 @@ _GROUPS_PER_STEP: Final = 50
 _STATES: Final = ("PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty")
 _LOAD_WINDOW_MS: Final = 30_000.0
 _TIMEOUT_MS: Final = 2000.0
-"""The timeout for requests to other brokers. Prometheus abandons a scrape after 10 s."""
+"""The timeout for requests to other brokers. It is short, because Prometheus abandons a scrape after 10 s."""
 
 Committed = tuple[str, str, int, int]
-"""Group, topic, partition and offset."""
+"""A committed offset, as (group, topic, partition, offset)."""
 
 
 class CoordinatorMetrics:
@@ -105,7 +105,10 @@ class CoordinatorMetrics:
         return ends
 
     def _write_transactions(self, page: MetricsPage) -> None:
-        """Write the partition load times. As in Kafka, they are NaN if no partition was loaded recently."""
+        """Write the metrics for the time that the transaction coordinator took to load its partitions.
+
+        As in Kafka, the values are NaN if no partition was loaded recently.
+        """
         broker = self._broker
         since_ms = broker.clock.monotonic_ms() - _LOAD_WINDOW_MS
         loads = broker.transactions.runtime.loads if broker.has_transactions else ()

@@ -32,12 +32,13 @@ def value_text(value: float) -> str:
 
 
 class MetricsPage:
-    """Formats one scrape response.
+    """Formats the response to one metrics scrape.
 
-    `write` is called with each chunk of the response. If its buffer is full, it returns a reply to wait for.
+    The callback `write` is called with each chunk of the response. If the send buffer is full, the callback returns a
+    reply to wait for.
 
-    A metric can have several names, for different families of dashboards. The name determines the type: names that end
-    in `_total` are counters, and those that end in `persec` are untyped, as in the JMX exporter.
+    A metric can have several names, because different dashboards expect different names. The name determines the type:
+    names that end in `_total` are counters, and those that end in `persec` are untyped, as in the JMX exporter.
     """
 
     def __init__(self, write: Callable[[bytes], Reply[None] | None], *, is_open_metrics: bool) -> None:

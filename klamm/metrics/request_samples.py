@@ -39,8 +39,9 @@ def request_names(api_key: int, *, by_follower: bool) -> tuple[str, ...]:
 
 
 class RequestLatencies:
-    """The latest latencies of one request type in ms: time in the handler (local), and time waiting afterwards
-    (remote).
+    """The most recent latencies of one request type, in ms.
+
+    `local` holds the times spent in the handler, and `remote` the times spent waiting after the handler has returned.
     """
 
     def __init__(self) -> None:
@@ -55,16 +56,17 @@ class RequestLatencies:
 
 
 class RequestSamples:
-    """An `Observer` that samples the first requests of each period."""
+    """A request observer that measures only the first requests of each sampling period."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._counts, self._clock = broker, broker.request_counts, broker.clock
         self.times = {name: RequestLatencies() for name in ("Produce", "FetchConsumer", "FetchFollower")}
-        """Latencies by request name. The names that dashboards need are always present; others are added on
-        first use.
+        """The latencies by request name.
+
+        The request names that dashboards need are always present. Other names are added on first use.
         """
         self.errors: dict[tuple[str, str], int] = {}
-        """(request, error) -> count, extrapolated from the sample."""
+        """The number of errors by (request name, error name), extrapolated from the sampled requests."""
         self._measured: dict[str, int] = {}
         self._failed: dict[tuple[str, str], int] = {}
         self._counted: dict[str, int] = {}
@@ -92,7 +94,7 @@ class RequestSamples:
         return totals
 
     def settle(self) -> None:
-        """Extrapolate the errors sampled since the last call, and add them to `errors`."""
+        """Scale the errors sampled since the last call up to the number of all requests, and add them to `errors`."""
         totals = self.requests()
         for (name, error), failed in self._failed.items():
             share = max((totals[name] - self._counted.get(name, 0)) / max(self._measured[name], 1), 1.0)
@@ -124,7 +126,7 @@ class RequestSamples:
 
 
 def first_error(response: Struct) -> int:
-    """Return a response's top-level error code, or else an error code from its nested structs, or NONE."""
+    """Return a response's top-level error code if it has one, and otherwise a nested error code or NONE."""
     left = _CODES_MAX
     structs: list[Any] = [response]
     while structs and left:

@@ -43,7 +43,7 @@ _STREAMED_FROM: Final = 2000
 
 
 class MetricsService(HttpService):
-    """Serves the metrics. `services` holds the other HTTP services, by name, whose metrics are included."""
+    """Serves the metrics. `services` holds the other HTTP services by name, and their metrics are served too."""
 
     title = "metrics"
     paths = frozenset({"metrics"})

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from klamm.server.replication.replica_index import ReplicaIndex
 
 Totals = list[int]
-"""One counter for each entry of `COLUMNS`."""
+"""A list of traffic counters, with one counter for each entry of `COLUMNS`."""
 COLUMNS: Final = (
     ("messagesin", "Records appended to partitions that this broker leads"),
     ("bytesin", "Bytes of the appended batches"),

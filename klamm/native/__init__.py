@@ -10,7 +10,10 @@ import os
 from typing import TYPE_CHECKING, Final
 
 FORM: Final = 9
-"""The extension's version. Increase it here and in `module.c` whenever the C code changes; stale builds are ignored."""
+"""The version of the C extension. A build with a different version is ignored.
+
+Increase it here and in `module.c` whenever the C code changes.
+"""
 
 
 def _is_usable() -> bool:
@@ -24,7 +27,7 @@ def _is_usable() -> bool:
 
 
 IS_ON: Final = _is_usable()
-"""Whether the extension is available and enabled. If so, it is the attribute `c`."""
+"""Whether the C extension is available and enabled. If so, the extension module is `klamm.native.c`."""
 if TYPE_CHECKING or IS_ON:
     from klamm.native import _native
 

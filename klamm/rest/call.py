@@ -83,15 +83,16 @@ class RestCall:
         return self.cluster.run(producer.produce(records, broker.kafka_clock.time_ms()))
 
     def schema_values(self, topic: str) -> SchemaValues:
-        """Return a serializer for this request.
+        """Return the object that serializes this request's keys and values with their schemas.
 
-        As in the Schema Registry, registering schemas needs WRITE on `_schemas`.
+        As in the Schema Registry, it may only register schemas if the user has the WRITE permission on the `_schemas`
+        topic.
         """
         refused = refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS_TOPIC])
         return SchemaValues(self.schemas, topic, len(self.request.body), may_register=not refused)
 
     def aside(self, work: Callable[[], R]) -> Work[R]:
-        """Run `work`, on a worker thread if the request body is large."""
+        """Run `work` and return its result. If the request body is large, `work` runs on a worker thread."""
         return self.schemas.aside(work, len(self.request.body))
 
     def number(self, name: str) -> int:
@@ -116,9 +117,10 @@ class RestCall:
         return as_object(tree, "the body")
 
     def _text(self) -> str:
-        """Decode the body with the content type's `charset`, or else with the detected UTF encoding.
+        """Decode the body to a string. Raises RestError if it cannot be decoded.
 
-        Raises RestError.
+        The encoding is the content type's `charset`. If that is missing or UTF-8, the UTF encoding is detected from the
+        bytes.
         """
         body, parameters = self.request.body, self.request.headers.get("content-type", "").split(";")[1:]
         named = dict((part.strip().lower().partition("=")[::2]) for part in parameters).get("charset", "").strip("\"' ")
@@ -131,7 +133,7 @@ class RestCall:
             raise RestError(400, f"the body is not {charset}; the content type can name another charset") from None
 
     def bodies(self) -> Iterator[tuple[Json | RestError, int]]:
-        """Yield (object, length) for each JSON value in the body, with or without newlines between the values.
+        """Yield (object, length) for each JSON value in the body. The values need not be separated by newlines.
 
         For a value that is not an object, a RestError is yielded in place of the object. A syntax error also yields a
         RestError, and ends the iteration.

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Form, Schemas
 
 KINDS: Final = {"AVRO": "AVRO", "JSONSCHEMA": "JSON", "PROTOBUF": "PROTOBUF"}
-"""Request format -> the Schema Registry's schema type."""
+"""Maps each data format of a REST request to the Schema Registry's schema type."""
 _FORMATS: Final = {kind: name for name, kind in KINDS.items()}
 _MISSING: Final = {"key": KEY_SCHEMA_MISSING, "value": VALUE_SCHEMA_MISSING}
 _STRATEGIES: Final = {"TOPIC_NAME": "{topic}-{part}", "RECORD_NAME": "{name}", "TOPIC_RECORD_NAME": "{topic}-{name}"}
@@ -40,7 +40,10 @@ class SchemaValues:
         self._budget = Budget(size)
 
     def for_request(self, format_name: str, part: str, body: Json) -> Work[Form | None]:
-        """Return the schema for all keys or all values of a v2 request, or None if the request specifies none."""
+        """Return the schema for the keys or the values of a v2 request, or None if the request specifies none.
+
+        `part` is "key" or "value".
+        """
         text = optional(body, f"{part}_schema", str, "a string")
         schema_id = optional(body, f"{part}_schema_id", int, "a number")
         if text is None and schema_id is None:
@@ -56,7 +59,7 @@ class SchemaValues:
     def encoded(self, form: Form | None, part: str, value: Any) -> bytes:
         """Serialize a key or value of a v2 request.
 
-        Must run on a worker thread, which handles all of the request's records.
+        The caller must run this on a worker thread, in one job for all of the request's records.
         """
         if form is None:
             raise RestError(_MISSING[part], f"Request includes {part}s but does not include {part} schema")

@@ -31,7 +31,7 @@ class RestService(HttpService):
     paths = frozenset({"topics", "brokers", "v3"})
 
     def __init__(self, broker: Broker, network: Network, registry: Handler | None) -> None:
-        """`registry` is the handler of this broker's Schema Registry, or None if none runs."""
+        """Create the service. `registry` is the handler of this broker's Schema Registry, or None if none runs."""
         self._steps = Scope(broker.runtime.steps)
         self._cluster = ClusterClient(broker, "klamm-rest", _TIMEOUT_MS)
         self._api = RestApi(self._cluster, Schemas(registry, broker.runtime), self._steps)
@@ -39,7 +39,8 @@ class RestService(HttpService):
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
         """Return the permissions that a request needs.
 
-        Producing and reading records need only WRITE or READ on the topic.
+        Producing needs only WRITE on the topic, and reading records needs only READ. All other requests need the HTTP
+        service's default permissions.
         """
         paths, operation = (_PRODUCED, Operation.WRITE) if request.method == "POST" else (_READ, Operation.READ)
         matched = paths.fullmatch(request.path)

@@ -1,4 +1,4 @@
-"""Version 3 of the API: a stream of records to append, with a result for each."""
+"""Version 3 of the API: produces a stream of records, and returns a result for each record."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_999
 def append(call: RestCall) -> Work[Response]:
     """Produce the records in the body.
 
-    As in Confluent's proxy, the status is 200 and each result has its own error code.
+    As in Confluent's proxy, the HTTP status is 200 even if records fail, because each record's result has its own error
+    code.
     """
     links = Links(call)
     topic = yield from call.topic_or_new()
@@ -69,7 +70,7 @@ def append(call: RestCall) -> Work[Response]:
 
 
 def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work[tuple[NewRecord, Json]]:
-    """Parse one record, and return it with the key and value descriptions for its result."""
+    """Parse one record. Return it together with the response fields that describe its key and value."""
     check_fields(body, _FIELDS)
     data: dict[str, bytes | None] = {}
     described: Json = {}

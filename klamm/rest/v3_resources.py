@@ -1,4 +1,4 @@
-"""What the resources of version 3 have in common: links, names and lists."""
+"""Helpers that all resources of API version 3 share, for building links, resource names and lists."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Links:
 
 
 def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
-    """Map `items` to rows, yielding to the event loop between chunks."""
+    """Convert each of `items` to a JSON object by calling `row`, yielding to the event loop between chunks."""
     rows: list[Json] = []
     for part in in_parts(items, _ROWS_PER_STEP):
         rows += map(row, part)
@@ -58,7 +58,7 @@ def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
 def existing_topic(call: RestCall) -> TopicImage:
     """Return the topic named in the path.
 
-    If it does not exist, raise RestError with v3's code, which differs from v2's.
+    If the topic does not exist, raise RestError with the error code of API v3, which differs from that of v2.
     """
     topic = call.find_topic()
     if topic is None:

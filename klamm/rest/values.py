@@ -66,9 +66,10 @@ def check_fields(tree: Json, known: frozenset[str]) -> None:
 
 
 def optional(tree: Json, name: str, kind: type, text: str) -> Any:
-    """Return an optional field of type `kind`, or None. Integers can also be given as strings.
+    """Return the field `name` of a JSON object, or None if it is missing. The value must have the type `kind`.
 
-    For another type, raises RestError; `text` describes the expected type in its message.
+    An integer can also be given as a string. A value of any other type raises RestError, whose message uses `text` to
+    describe the expected type.
     """
     value = tree.get(name)
     if kind is int and isinstance(value, str) and value.strip().removeprefix("-").isdecimal() and len(value) < 20:

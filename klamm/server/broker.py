@@ -94,7 +94,7 @@ class Broker:
     config: BrokerConfig
     """The static configuration."""
     settings: Settings
-    """The effective settings of topics, groups and brokers, with dynamic changes."""
+    """The effective settings of topics, groups and brokers, including dynamic changes."""
     metadata: MetadataNode
     controller: ControllerChannel
     """The channel to the active controller."""
@@ -110,7 +110,7 @@ class Broker:
     new_share_coordinator: Callable[[], ShareCoordinator]
     """The factory for `share_coordinator`."""
     end_offsets: Callable[[Iterable[tuple[str, int]]], Work[Partitions]]
-    """Looks up the end offsets of (topic, partition) pairs, whichever broker leads them."""
+    """Looks up the end offsets of (topic, partition) pairs, even if other brokers lead the partitions."""
     new_share_states: Callable[[], ShareStateClient]
     """The factory for `share_states`."""
     new_transactions: Callable[[], TransactionCoordinator]
@@ -126,12 +126,12 @@ class Broker:
     version_limits: Mapping[int, int] | None
     """The highest version of each API that clients may use (`klamm.api.versions`), or None for no limits."""
     is_lenient: bool
-    """Whether `klamm.lenient` is on. It lets some requests succeed that Kafka would reject or have the client retry."""
+    """Whether `klamm.lenient` is on. If so, some requests succeed that Kafka would fail or make the client retry."""
     log_dirs: LogDirs
     channels: Channels
     """Connections to other brokers."""
     brokers: BrokerChannels
-    """Sends requests to any broker by its id, also to this one."""
+    """Sends requests to any broker, including this one, by broker id."""
     runtime: Runtime
     clock: Clock
     """The real-time clock (`runtime.clock`)."""
@@ -143,7 +143,7 @@ class Broker:
     """A cache of topics encoded for Metadata responses.
 
     The key is (topic name, API version, listener, whether authorized operations are included). The value has the
-    encoded bytes and the images that they were built from.
+    encoded bytes, and the topic and cluster metadata that the bytes were built from.
     """
 
     _groups: GroupCoordinator | None
@@ -182,9 +182,9 @@ class Broker:
         return self.version_limits[api_key]
 
     def change_policies(self, **changes: Any) -> None:
-        """Replace the given fields of `policies`.
+        """Replace the given fields of `policies`, such as the authorizer or the quotas.
 
-        If no policy is left, `policies` becomes None and requests skip all policy checks.
+        If all fields are then unset, `policies` becomes None, so that requests skip all policy checks.
         """
         policies = (self.policies or NO_POLICIES)._replace(**changes)
         self.policies = None if policies == NO_POLICIES else policies

@@ -85,14 +85,17 @@ class BrokerLifecycle:
         self._is_fenced = True
         self._is_stopping = False
         self._is_outdated = False
-        """Whether something has changed since the heartbeat in flight was sent."""
+        """Whether the broker's state has changed since the heartbeat in flight was sent, so that another is due."""
         self._timer: Timer | None = None
         self._heartbeat_task: asyncio.Task[None] | None = None
 
     # -- startup --
 
     async def register(self, listeners: Sequence[Endpoint], rack: str | None = None) -> None:
-        """Register this broker, still fenced. Raises KafkaError if the controller refuses it."""
+        """Register this broker with the controller. Raises KafkaError if the controller refuses it.
+
+        The broker stays fenced until `unfence` is called.
+        """
         request_type, self._registered = BrokerRegistrationRequest, (listeners, rack)
         supported = dict(features.SUPPORTED)
         if any(directory.ignores_case for directory in self._log_dirs.online):
@@ -144,7 +147,7 @@ class BrokerLifecycle:
     def _reason(self, code: int) -> str | None:
         """Return why the controller refused the registration, or None if the metadata does not show the reason.
 
-        The controller's response has only an error code.
+        The reason has to be derived from the metadata, because the controller's response has only an error code.
         """
         return features.unsupported_level(self._metadata.image.features) if code == errors.UNSUPPORTED_VERSION else None
 

@@ -54,15 +54,16 @@ class Coordinator(Protocol):
 
 
 class CoordinatorService(Service):
-    """Passes metadata changes, and leadership changes of its internal topic, to a coordinator."""
+    """Notifies a coordinator of metadata changes, and of leadership changes in the coordinator's internal topic."""
 
     def __init__(
         self, clock: Clock, topic: str, coordinator: Callable[[], Coordinator], is_used: Callable[[], bool]
     ) -> None:
         """Create the service for the coordinator of the internal topic `topic`.
 
-        Calling `coordinator` may create the coordinator, so the service delays the first call until this broker becomes
-        the leader of a partition of `topic`, or until `is_used` returns true.
+        The callback `coordinator` returns the coordinator, and creates it on the first call. To avoid creating it
+        needlessly, the service does not call it until this broker leads a partition of `topic` or `is_used` returns
+        true.
         """
         self._clock, self._topic, self._coordinator, self._is_used = clock, topic, coordinator, is_used
 
@@ -142,9 +143,10 @@ class CleanerService(Service):
 
 
 class ClientListeners(Service):
-    """Opens and reconfigures the client listeners.
+    """Starts admitting clients on the client listeners, and reconfigures these listeners when settings change.
 
-    The node itself binds the listeners before it registers, and closes them at shutdown.
+    This service does not bind or close the listeners. The node binds them before it registers, and closes them at
+    shutdown.
     """
 
     def __init__(self, broker: Broker, listeners: NodeListeners) -> None:

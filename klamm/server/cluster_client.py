@@ -1,7 +1,8 @@
 """Runs `klamm.client` operations inside a broker, on behalf of its HTTP services.
 
-Leaders and coordinators are looked up in the metadata image. A request made for an HTTP user passes the same checks on
-this broker as that user's Kafka requests would (`network/call.py`), even if it is then sent to another broker.
+Leaders and coordinators are looked up in the metadata image. A request for an HTTP user goes through the same checks as
+that user's Kafka requests (`network/call.py`). This broker runs the checks, even if it then sends the request to
+another broker.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class ClusterClient:
     def with_own_connections(self) -> Self:
         """Return a client with separate connections, which the caller must close.
 
-        Use it for requests that wait, because they block later requests on the same connection.
+        Use it for long-polling requests, because they would block later requests on a shared connection.
         """
         client = copy(self)
         client._open, client._steps = {}, Scope(self.broker.runtime.steps)

@@ -21,7 +21,10 @@ _RETRY_MS: Final = 1000.0
 
 
 class ControllerRegistrar:
-    """Retries this controller's registration until it shows in the metadata. The active controller registers itself."""
+    """Registers this controller, and retries until the registration appears in the metadata.
+
+    Nothing is sent while this is the active controller, because the active controller writes its own registration.
+    """
 
     def __init__(self, metadata: MetadataNode, controller: ControllerClient, clock: Clock) -> None:
         self._metadata = metadata

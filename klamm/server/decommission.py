@@ -1,8 +1,9 @@
-"""Lets a node leave the cluster during a hand-over, while cluster settings mark the node as leaving.
+"""Lets a node leave the cluster during a hand-over, which moves a running cluster to new nodes.
 
-The hand-over command unregisters a running broker, so that no more partitions can be placed on it. When the broker
-reads that unregistration in the metadata log, it exits if it has no replicas, and otherwise registers again. A check by
-the command could miss a topic that is created at the last moment, but the broker's own check cannot.
+This code runs while the cluster's settings mark the node as leaving. The hand-over command unregisters the running
+broker, so that no more partitions can be placed on it. When the broker reads that unregistration in the metadata log,
+it exits if it has no replicas, and otherwise registers again. The broker makes this check itself, because a check by
+the command could miss a topic that is created at the last moment.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ if TYPE_CHECKING:
 log = logging.getLogger("klamm.server.leaving")  # keep this name: users configure it
 
 _CHECK_MS: Final = 100.0
-"""The polling interval. Voter changes are not part of the metadata image, so there is no notification for them."""
+"""The interval at which the node checks whether it can leave.
+
+It has to poll, because voter changes are not part of the metadata image and so cause no notification.
+"""
 _ANNOUNCE_MS: Final = 1000.0
 
 
@@ -74,8 +78,9 @@ def _announce_leader(
 ) -> None:
     """If this node is the quorum leader, announce that to the old controllers that are no longer voters.
 
-    A Kafka node looks for the leader only at controller.quorum.bootstrap.servers, which lists only old nodes. Without
-    metadata updates, it would give clients stale metadata and take five minutes to shut down.
+    This is needed because a Kafka node looks for the leader only at controller.quorum.bootstrap.servers, which lists
+    only old nodes. A node that cannot find the leader would give clients stale metadata, and take five minutes to shut
+    down.
     """
     raft = broker.metadata.log.raft
     if not isinstance(leader := raft.state, Leader):

@@ -34,7 +34,8 @@ def describe(
 ) -> list[D] | Reply[list[D]]:
     """Describe the groups of a request.
 
-    `ask` describes the groups with valid ids, and `failed` builds the entry for a group with an error code.
+    The callback `ask` describes the groups whose ids are valid, and the callback `failed` builds the response entry for
+    a group id and an error code. If `is_served` is false, every group gets UNSUPPORTED_VERSION.
     """
     if not is_served:
         return [failed(group_id, errors.UNSUPPORTED_VERSION) for group_id in request.group_ids]

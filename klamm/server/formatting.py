@@ -78,10 +78,10 @@ def format_directories(
 def format_new_node(
     config: BrokerConfig, disk: Disk, feature_levels: Mapping[str, int] | None = None, initial_voters: str = ""
 ) -> None:
-    """Format the directories as a node's first startup does, unless any is already formatted.
+    """Format the directories of a new node, as its first startup does. Do nothing if any is already formatted.
 
-    The SCRAM users from the settings are created only here, so a restart does not bring back a deleted user or an old
-    password. Raises the same errors as `format_directories`.
+    The SCRAM users from the settings are created only here, so that a restart does not bring back a deleted user or an
+    old password. Raises the same errors as `format_directories`.
     """
     if not any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
         format_directories(

@@ -43,8 +43,8 @@ def requires_authentication(config: BrokerConfig, listener: Endpoint) -> bool:
 def http_listener(config: BrokerConfig) -> Endpoint:
     """Return the listener whose TLS and authentication settings the HTTP services use.
 
-    The first client listener that requires authentication is preferred, then the first listener with TLS, and then
-    simply the first listener.
+    This is the first client listener that requires authentication. If there is none, it is the first listener with TLS,
+    or else the first listener.
     """
     listeners = [each for each in config.listeners.broker if not is_for_nodes(config, each.name)]
     with_users = [each for each in listeners if requires_authentication(config, each)]
@@ -68,11 +68,14 @@ class HttpService(Service):
     title: ClassVar[str]
     """The service's name in log messages."""
     paths: ClassVar[frozenset[str]]
-    """The first path segments that the service owns, with "" for `/`. A shared port routes requests by them."""
-    start_page: ClassVar[str] = ""
-    """Where a browser is redirected from `/` on a shared port.
+    """The first segments of the URL paths that this service handles, where "" stands for `/`.
 
-    The URL is relative, because a proxy may add a prefix.
+    If several services share a port, requests are routed by these segments.
+    """
+    start_page: ClassVar[str] = ""
+    """The URL to which a browser is redirected when it opens `/` on a port that several services share.
+
+    The URL is relative, because a proxy may add a path prefix.
     """
 
     usage: HttpUsage
@@ -86,7 +89,7 @@ class HttpService(Service):
         return False
 
     def respond(self, request: Request) -> Response | Reply[Response]:
-        """Handle a request. On a shared port, only requests for `paths` arrive here."""
+        """Handle a request. If services share the port, only requests for this service's `paths` arrive here."""
         raise NotImplementedError
 
     def on_listening(self, address: Address) -> None:
@@ -201,7 +204,8 @@ def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Han
 def _is_navigation(request: Request) -> bool:
     """Return whether the request comes from a browser that is opening a page.
 
-    Java's HttpURLConnection also accepts HTML. It is told apart by the `image/gif` in its Accept header.
+    Such a request accepts `text/html`. Java's HttpURLConnection does too, so requests whose Accept header also has
+    Java's `image/gif` are excluded.
     """
     accepted = request.headers.get("accept", "").lower()
     return request.method in ("GET", "HEAD") and accepted.startswith("text/html") and "image/gif" not in accepted

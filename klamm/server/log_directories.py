@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _CHECKPOINT_MS: Final = 100.0
-"""The delay before new partitions are checkpointed.
+"""The delay between creating a partition and writing a checkpoint that lists it.
 
-Startup uses the checkpoint to detect missing partition directories.
+At startup, the checkpoint is used to detect missing partition directories.
 """
 
 
@@ -82,7 +82,7 @@ class LogDirectories(Service):
     def _offline(self, directory: LogDir, directory_id: bytes | None, logs: list[PartitionLog]) -> None:
         """Handle a failed log directory.
 
-        The node keeps running, unless the directory was its last one or held the metadata log.
+        The node keeps running, unless the directory was its last working directory or held the metadata log.
         """
         log_dirs = self._broker.log_dirs
         metadata_log = log_dirs.metadata_log

@@ -43,7 +43,7 @@ class _Replica(NamedTuple):
 class LostData:
     """The checks for lost data during one startup. They run after the metadata log is open.
 
-    Call the public methods in the order in which they are defined.
+    The caller must call the public methods in the order in which they are defined.
     """
 
     def __init__(self, broker: Broker) -> None:
@@ -54,12 +54,13 @@ class LostData:
         paths = (f"{directory.path}/{ACCEPT_LOSS}" for directory in self._log_dirs.healthy)
         self._markers = [path for path in paths if self._log_dirs.disk.exists(path)]
         self._had_records: set[TopicPartition] = set()
-        """Missing replicas that are known to have had a log."""
+        """The replicas whose log is missing now, but is known to have existed."""
 
     def accept_if_new(self) -> None:
-        """Accept the data loss if this node has no data at all. Such a node replaces an earlier node with its id.
+        """Accept the data loss automatically if this node has no data at all.
 
-        A marker file records the acceptance until a startup completes.
+        Such a node is assumed to replace an earlier node with the same id. A marker file records the acceptance until a
+        startup completes.
         """
         if self._markers or self._metadata_log.log_end_offset or any(map(partitions_in, self._log_dirs.online)):
             return
@@ -67,7 +68,10 @@ class LostData:
         self._markers.append(self._marker)
 
     def check(self, scan: DirectoryScan) -> None:
-        """Raise StorageError if starting would lose records. This needs the complete metadata, and writes nothing."""
+        """Raise StorageError if starting the broker would lose records.
+
+        The caller must have loaded the complete metadata. This check writes nothing to disk.
+        """
         replicas = list(self._missing())  # this is all replicas, because no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
             scan.drop_placeholders(lost)  # placeholders must not count as logs that the user has restored
@@ -80,7 +84,10 @@ class LostData:
         self._check_last_copies([replica for replica in missing if len(replica.partition.replicas) == 1])
 
     async def report(self, lifecycle: BrokerLifecycle) -> None:
-        """Report replicas without a log to the controller, after registering. Raises StorageError like `check`."""
+        """Report the replicas that have no log to the controller. The broker must already be registered.
+
+        Raises StorageError if starting the broker would lose records.
+        """
         unreported = [replica for replica in self._missing() if self._is_unreported(replica)]
         keys = {replica.key for replica in unreported}
         while unreported:
@@ -101,9 +108,10 @@ class LostData:
         self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
 
     def settle(self) -> None:
-        """Create empty logs for replicas whose records no broker has, if the loss is accepted or they had no log.
+        """Create empty logs for the missing replicas whose records no other broker has either.
 
-        The missing replicas are reported in the server log. Raises KafkaError.
+        A replica that is known to have had a log stays offline instead, unless the user has accepted the loss. The
+        missing replicas are reported in the server log. Raises KafkaError.
         """
         image, settings = self._broker.metadata.image, self._broker.settings
         fetched, offline, empty = [], [], []
@@ -129,9 +137,9 @@ class LostData:
             )
 
     def finish(self) -> None:
-        """Remove the marker files after a successful startup, so that the next loss must be accepted anew.
+        """Remove the marker files that accept data loss, so that any later loss has to be accepted again.
 
-        Raises OSError.
+        Call this after a successful startup. Raises OSError.
         """
         for path in self._markers:
             self._log_dirs.disk.remove(path)
@@ -168,7 +176,7 @@ class LostData:
         return len(replica.partition.replicas) > 1 and not self._is_lost(replica, self._node_id)
 
     def _is_last(self, replica: _Replica) -> bool:
-        """Return whether no other broker can have the records."""
+        """Return whether this is the partition's last replica, because it has no others or all of them are lost."""
         return all(other == self._node_id or self._is_lost(replica, other) for other in replica.partition.replicas)
 
     # -- refusals --
@@ -188,7 +196,10 @@ class LostData:
         )
 
     def _check_metadata(self, scan: DirectoryScan) -> None:
-        """Refuse to start if partitions would be set aside as strays only because the metadata log has lost records."""
+        """Refuse to start if the metadata lacks partitions on disk only because the metadata log has lost records.
+
+        Startup would otherwise treat these partitions as strays and set their directories aside.
+        """
         image, metadata_log = self._broker.metadata.image, self._metadata_log
         unknown = [key for key in scan.present if key[0] not in image.topics.by_name]
         if not unknown:
@@ -210,9 +221,9 @@ class LostData:
         return self._metadata_log.log_dir.read_checkpoint(checkpoint.RECOVERY_POINT).get((METADATA_TOPIC, 0), 0)
 
     def _check_case(self, scan: DirectoryScan) -> None:
-        """Refuse to start if a case-insensitive directory should hold partitions such as both `Pay-0` and `pay-0`.
+        """Refuse to start if partition names differ only in case, but their log directory is case-insensitive.
 
-        This happens when it was copied from a case-sensitive file system.
+        An example is `Pay-0` and `pay-0`. This happens when the directory was copied from a case-sensitive file system.
         """
         topics = self._broker.metadata.image.topics.by_name
         for plan in scan.plans:

@@ -1,7 +1,7 @@
-"""With `klamm.lenient`, delays the response that creates topics or partitions until all brokers serve them.
+"""Delays a CreateTopics or CreatePartitions response until all brokers serve the new partitions.
 
-A broker lists a topic in its Metadata response only after it has opened the partitions that it leads. So it is enough
-to poll each broker until it lists the topics.
+This happens only if `klamm.lenient` is on. It is enough to poll each broker until its Metadata response lists the
+topics, because a broker lists a topic only after it has opened the partitions that it leads.
 """
 
 from __future__ import annotations

@@ -64,7 +64,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 FLUSHER_THREADS = 8
-"""The number of concurrent fsyncs, equal to Kafka's default `num.io.threads`. The file system batches their commits."""
+"""The maximum number of concurrent fsyncs, which equals Kafka's default `num.io.threads`.
+
+Running them concurrently lets the file system batch their commits.
+"""
 
 
 class Node:
@@ -82,7 +85,7 @@ class Node:
         new_io: NewIo | None = None,
         optional_services: Callable[[Broker, Network], list[Service]] | None = None,
     ) -> None:
-        """Create a node without starting it. `Runtime` explains the two clocks.
+        """Create a node without starting it. The docstring of `Runtime` explains why there are two clocks.
 
         If `new_io` is None, disk I/O runs on threads, or on the event loop for an in-memory disk. `optional_services`
         returns the enabled extra services, such as the Schema Registry, and is used only on brokers.
@@ -109,10 +112,13 @@ class Node:
         self.failed: asyncio.Future[str]
         """A future that resolves with the reason when the node cannot continue.
 
-        If the node has already started, its owner must then call `halt`.
+        If that happens after the node has started, the code that runs the node must call `halt`.
         """
         self.handed_over: asyncio.Future[None]
-        """Resolves when a hand-over has removed the node from its cluster. Its owner should then call `stop`."""
+        """A future that resolves when `klamm cluster hand-over` has removed the node from its cluster.
+
+        The code that runs the node should then call `stop`.
+        """
         self._leaving: asyncio.Task[None] | None = None
         self._starting: asyncio.Task[None] | None = None
         self._is_interrupted = False
@@ -124,10 +130,10 @@ class Node:
         return -1 if lifecycle is None else lifecycle.broker_epoch
 
     async def start(self, progress: Progress | None = None) -> None:
-        """Start, and return when clients are served. Raises LogDirError, StorageError, OSError, KafkaError.
+        """Start the node, and return once it serves clients. Raises LogDirError, StorageError, OSError or KafkaError.
 
-        StorageError is also raised if the node fails while it waits for the rest of the cluster.
-        `progress(done, total)` is called with the number of loaded logs, on any thread.
+        StorageError is also raised if the node fails while it waits for the rest of the cluster. `progress(done,
+        total)` is called with the number of loaded logs, and may be called on any thread.
         """
         loop = asyncio.get_running_loop()
         self.failed, self.handed_over = loop.create_future(), loop.create_future()
@@ -344,7 +350,7 @@ class Node:
             self._leaving = spawn(self._await_hand_over(), "wait for the end of the hand-over", self._stop_leaving)
 
     def _stop_leaving(self, error: Exception) -> None:
-        """Allow the next metadata change to retry."""
+        """Clear the failed task that waited for this node's removal, so that the next metadata change restarts it."""
         self._leaving = None
 
     async def _await_hand_over(self) -> None:
@@ -375,7 +381,10 @@ class Node:
         asyncio.get_running_loop().call_soon(self._interrupt_start)
 
     def _interrupt_start(self) -> None:
-        """Cancel startup, which may be waiting for something that cannot happen now, such as reading a failed log."""
+        """Cancel startup after a failure.
+
+        Startup could otherwise wait forever, for example for records from a log whose directory has failed.
+        """
         if self._starting is not None:
             self._is_interrupted = True
             self._starting.cancel()
@@ -393,10 +402,10 @@ class Node:
     # --- stopping
 
     async def leave(self) -> None:
-        """Hand over partition leadership to other brokers. This is the first part of `stop`.
+        """Transfer partition leadership to other brokers. This is the first part of `stop`.
 
-        When several nodes stop together, all must leave before any of them stops, because the first node to stop may be
-        the active controller.
+        To stop several nodes together, call `leave` on all of them before stopping any. Leaving needs the active
+        controller, which may be the first node to stop.
         """
         lifecycle = self.broker.lifecycle
         if lifecycle is None or self._has_left:
@@ -412,8 +421,8 @@ class Node:
     async def stop(self, *, awaits_successor: bool = True) -> None:
         """Stop cleanly: close connections, write and sync all data, and mark the logs as clean.
 
-        Pass `awaits_successor=False` if the other voters are stopping too, so that none of them can become the quorum
-        leader.
+        If this node leads the quorum, it waits for another voter to take over. Pass `awaits_successor=False` to skip
+        that wait when the other voters are stopping too, because none of them can then become the leader.
         """
         await self.leave()
         await self._stop_services()

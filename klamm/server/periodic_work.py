@@ -19,7 +19,7 @@ _NEVER_MS: Final = 1 << 53
 
 
 class PeriodicWork(Service):
-    """Runs the periodic log tasks at their configured intervals. Controllers need it too, for the metadata log."""
+    """Runs the periodic log tasks at their configured intervals. It also runs on controllers, for the metadata log."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker

@@ -23,7 +23,7 @@ R = TypeVar("R")
 
 _BLOCK: Final = "a block of ids"
 _PREFETCH_BELOW: Final = 100
-"""The number of remaining ids at which the next block is allocated. It is a tenth of a block."""
+"""The number of remaining ids at which the next block is requested. It is a tenth of the block size."""
 
 
 class ProducerIds:
@@ -48,7 +48,7 @@ class ProducerIds:
     def next(self) -> int:
         """Return an unused producer id. Raises KafkaError (COORDINATOR_LOAD_IN_PROGRESS) while none is available.
 
-        Kafka uses this error code because producers before 3.4 treat most other retriable errors as fatal.
+        Kafka uses this error code because producers older than 3.4 treat most other retriable errors as fatal.
         """
         if not self._ids:
             self._ids, self._next_ids = self._next_ids, self._ids

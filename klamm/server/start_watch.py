@@ -19,7 +19,10 @@ LONGEST_MS: Final = 60_000.0
 
 
 class StartupWatch:
-    """Logs `reason()`, unless it is empty, after 5 seconds and then at doubling intervals until `end`."""
+    """Logs why startup is delayed, first after 5 seconds and then at doubling intervals until `end` is called.
+
+    The callback `reason` returns the message. Nothing is logged if the message is empty.
+    """
 
     def __init__(self, clock: Clock, reason: Callable[[], str]) -> None:
         self._clock, self._reason = clock, reason

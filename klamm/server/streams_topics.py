@@ -21,7 +21,10 @@ _Creatable = CreateTopicsRequest.CreatableTopic
 
 
 class StreamsTopics:
-    """Creates streams topics in the background. Each member heartbeat retries a failed creation."""
+    """Creates the internal topics of streams applications in the background.
+
+    If a creation fails, it is retried with each member heartbeat.
+    """
 
     def __init__(self, controller: ControllerChannel, clock: Clock) -> None:
         self._controller, self._clock = controller, clock
@@ -31,7 +34,7 @@ class StreamsTopics:
         """Recent failures by topic name, as (expiry time, reason)."""
 
     def create(self, topics: Iterable[TopicInfo], keep_ms: int) -> None:
-        """Request the creation of topics. A failure is kept for `keep_ms`."""
+        """Request the creation of topics. If it fails, the reason is remembered for `keep_ms`."""
         requested = [topic for topic in topics if topic.name not in self._creating]
         if not requested:
             return
@@ -41,7 +44,7 @@ class StreamsTopics:
         self._controller.send(request).then(lambda result: self._created(names, result, keep_ms))
 
     def failures(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the reason for each of these topics whose creation failed recently."""
+        """Return the failure reason, by name, for each topic in `names` whose creation failed recently."""
         now_ms = self._clock.time_ms()
         self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > now_ms}
         return {name: self._failures[name][1] for name in names if name in self._failures}

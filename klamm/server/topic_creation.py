@@ -55,7 +55,10 @@ class TopicCreation:
         self.automatic: set[str] = set()
         """The names of existing topics that this broker auto-created."""
         self.known_counts: dict[str, int] = {}
-        """The partition counts of topics that a reset has deleted while consumers were connected."""
+        """The partition counts of the topics that a cluster reset has deleted while consumers were connected.
+
+        If such a topic is auto-created again, it gets its earlier partition count.
+        """
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
@@ -66,7 +69,8 @@ class TopicCreation:
         timeout. If `waits` is false, the result is the image from before the creation, as in Kafka.
 
         The first response after a topic's deletion also uses the image from before the creation, because the client may
-        be checking that the deletion is complete. This does not apply to topics in `known_counts`.
+        be checking that the deletion is complete. This does not apply to topics that a cluster reset has deleted
+        (`known_counts`).
         """
         before = self._metadata.image
         deleted = [name for name in names if name in self._deleted and name not in self.known_counts]
@@ -142,7 +146,10 @@ class TopicCreation:
         )
 
     def _own(self, name: str) -> int:
-        """Return a default for new topics if this broker sets it explicitly, or -1 to let the controller choose."""
+        """Return the value of the setting `name`, such as num.partitions, if this broker sets it explicitly.
+
+        Otherwise return -1, which makes the controller use its own default.
+        """
         return self._config.int(name) if self._config.is_set(name) else -1
 
     def _internal_configs(self, name: str) -> list[tuple[str, str]]:
@@ -172,7 +179,10 @@ class TopicCreation:
 
 
 def schemas_topic(replication_factor: int) -> Creatable:
-    """Return the Schema Registry's topic. It is compacted even if a client auto-creates it, or schemas would expire."""
+    """Return the definition of the Schema Registry's topic for a CreateTopics request.
+
+    The topic is compacted even if a client auto-creates it, because retention would otherwise delete schemas.
+    """
     return Creatable(
         name=SCHEMAS_TOPIC,
         num_partitions=1,

@@ -41,7 +41,11 @@ class BrokerAddress(NamedTuple):
 def broker_addresses(
     cluster: ClusterImage, listener_name: str, reached: ReachedAddress | None = None, *, include_fenced: bool = False
 ) -> list[BrokerAddress]:
-    """Return the addresses of the brokers that have this listener. `reached` is where the client reached this node."""
+    """Return the addresses of the brokers that have this listener.
+
+    `reached` is the address at which the client connected to this node. If it is None, the registered addresses are
+    returned.
+    """
     addresses = []
     for broker in cluster.brokers.values():
         endpoint: Endpoint | None = broker.listeners.get(listener_name)
@@ -54,8 +58,9 @@ def broker_addresses(
 def controller_for_clients(cluster: ClusterImage, listener_name: str, controller_id: int, own_id: int) -> int:
     """Return the broker id that responses report as the controller, or -1 if there is none (KIP-590).
 
-    Clients cannot reach a dedicated controller, but any broker forwards their requests. The active controller is
-    preferred if it is also a broker, because it need not forward. The second choice is this broker (`own_id`).
+    Clients cannot reach a dedicated controller, so a broker is reported instead, which forwards their requests. The
+    active controller is preferred if it is also a broker, because it need not forward. The second choice is this broker
+    (`own_id`).
     """
     brokers = cluster.brokers
     for broker_id in (controller_id, own_id, *brokers):
@@ -76,7 +81,11 @@ def on_listener(cluster: ClusterImage, broker_ids: Iterable[int], listener_name:
 
 
 def leader_error(cluster: ClusterImage, partition: PartitionRegistration, listener_name: str) -> int:
-    """Return NONE, LEADER_NOT_AVAILABLE, or LISTENER_NOT_FOUND if the leader lacks the client's listener."""
+    """Return the error code for a partition's leader.
+
+    This is LEADER_NOT_AVAILABLE if the partition has no live leader, LISTENER_NOT_FOUND if the leader lacks the
+    client's listener, and otherwise NONE.
+    """
     leader = cluster.brokers.get(partition.leader)
     if leader is None or leader.fenced:
         return errors.LEADER_NOT_AVAILABLE

@@ -64,13 +64,13 @@ class LeaderChangeMessage(Message, versions="0-1", flexible="0+"):
 
 
 class SnapshotFooterRecord(Message, versions="0", flexible="0+"):
-    """The end of a snapshot: without it, the file is incomplete."""
+    """The last record of a snapshot. A snapshot file without this record is incomplete."""
 
     version: int16
 
 
 class SnapshotHeaderRecord(Message, versions="0", flexible="0+"):
-    """The beginning of a snapshot, with the time of the last record in it, in ms since 1970."""
+    """The first record of a snapshot. It has the timestamp of the last log record that the snapshot covers, in ms."""
 
     version: int16
     last_contained_log_timestamp: int64

@@ -17,7 +17,7 @@ class LegacyOffsetCommitKey(Message, key=0, versions="0"):
 
 
 class LegacyOffsetCommitValue(Message, key=0, versions="0"):
-    """A committed offset in the form of record type 0."""
+    """A committed offset in the legacy format (record type 0)."""
 
     offset: int64
     metadata: string
@@ -65,9 +65,9 @@ class MemberMetadata(Struct):
 
 
 class GroupMetadataValue(Message, key=2, versions="0-4", flexible="4+"):
-    """A classic group's generation: protocol, leader, and members with their subscriptions and assignments.
+    """A classic group's generation, protocol and leader, and its members' subscriptions and assignments.
 
-    Timeouts in ms. Kafka writes version 3, though 4 exists.
+    Timeouts are in ms. Kafka writes version 3, although version 4 exists.
     """
 
     protocol_type: string
@@ -85,7 +85,7 @@ class ConsumerGroupMetadataKey(Message, key=3, versions="0"):
 
 
 class ConsumerGroupMetadataValue(Message, key=3, versions="0", flexible="0+"):
-    """The group's epoch, and a hash of its topics to detect changes."""
+    """The consumer group's epoch, and a hash of its subscribed topics that is used to detect changes."""
 
     epoch: int32
     metadata_hash: int64 = v(default=0, tag=0)

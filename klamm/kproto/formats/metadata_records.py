@@ -131,7 +131,7 @@ class RemoveTopicRecord(Message, key=9, versions="0", flexible="0+"):
 
 
 class DelegationTokenRecord(Message, key=10, versions="0", flexible="0+"):
-    """A delegation token is created or renewed. Times in ms since 1970."""
+    """Creates or renews a delegation token. Times are in ms since 1970."""
 
     owner: string
     requester: string

@@ -9,9 +9,9 @@ from klamm.kproto.schema import Message, Struct, int8, int32, int64, string, uui
 
 
 class RemoteLogSegmentMetadataRecord(Message, key=0, versions="0", flexible="0+"):
-    """A segment that is being copied to remote storage.
+    """The metadata of a segment that is being copied to remote storage.
 
-    `remote_log_segment_state`: 0 copying, 1 copied, 2 being deleted, 3 deleted. Times in ms since 1970.
+    `remote_log_segment_state` is 0 (copying), 1 (copied), 2 (being deleted) or 3 (deleted). Times are in ms since 1970.
     """
 
     remote_log_segment_id: RemoteLogSegmentIdEntry
@@ -41,7 +41,7 @@ class RemoteLogSegmentMetadataRecord(Message, key=0, versions="0", flexible="0+"
 
 
 class RemoteLogSegmentMetadataUpdateRecord(Message, key=1, versions="0", flexible="0+"):
-    """A change of the state of a segment."""
+    """Changes the state of a segment in remote storage."""
 
     remote_log_segment_id: RemoteLogSegmentIdEntry
     broker_id: int32
@@ -74,7 +74,7 @@ class RemotePartitionDeleteMetadataRecord(Message, key=2, versions="0", flexible
 
 
 class RemoteLogSegmentMetadataSnapshotRecord(Message, key=3, versions="0", flexible="0+"):
-    """A segment's metadata, in a broker's snapshot of the topic."""
+    """A remote segment's metadata, as stored in a broker's snapshot of `__remote_log_metadata`."""
 
     segment_id: uuid
     start_offset: int64

@@ -41,7 +41,7 @@ class ShareSnapshotValue(Message, key=0, versions="0", flexible="0+"):
 
 
 class ShareUpdateKey(Message, key=1, versions="0"):
-    """Record type 1: changes since the last snapshot."""
+    """Record type 1: the changes to a share partition's state since its last snapshot."""
 
     group_id: string
     topic_id: uuid

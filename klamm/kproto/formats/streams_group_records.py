@@ -17,13 +17,13 @@ class LastAssignmentConfig(Struct):
 
 
 class StreamsGroupMetadataValue(Message, key=17, versions="0", flexible="0+"):
-    """The group's epoch and a hash of its topics.
+    """The streams group's epoch and a hash of its topics.
 
     The record also has three topology epochs, each of which is -1 if there is no such topology:
 
     - the epoch of the last topology that was validated,
     - the epoch of the topology whose description is stored,
-    - the epoch of the topology whose description failed.
+    - the epoch of the topology whose description could not be stored.
     """
 
     epoch: int32

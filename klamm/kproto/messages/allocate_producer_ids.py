@@ -13,7 +13,7 @@ class AllocateProducerIdsRequest(Message, key=67, versions="0", flexible="0+"):
 
 
 class AllocateProducerIdsResponse(Message, key=67, versions="0", flexible="0+"):
-    """The block: `producer_id_len` ids from `producer_id_start` on."""
+    """The allocated block of producer ids, which starts at `producer_id_start` and has `producer_id_len` ids."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, uu
 
 
 class AlterShareGroupOffsetsRequest(Message, key=91, versions="0", flexible="0+"):
-    """New start offsets."""
+    """The new start offsets of the share group's partitions."""
 
     group_id: string
     topics: list[AlterShareGroupOffsetsRequestTopic]

@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class AlterUserScramCredentialsRequest(Message, key=51, versions="0", flexible="0+"):
-    """Credentials to delete or upsert, already salted and hashed. `mechanism` is 1 for SCRAM-SHA-256, 2 for SHA-512."""
+    """The SCRAM credentials to delete, add or replace. The client has already salted and hashed the passwords.
+
+    `mechanism` is 1 for SCRAM-SHA-256 and 2 for SCRAM-SHA-512.
+    """
 
     deletions: list[ScramCredentialDeletion]
     upsertions: list[ScramCredentialUpsertion]

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, uuid
 
 
 class AssignReplicasToDirsRequest(Message, key=73, versions="0", flexible="0+"):
-    """Partitions by directory id."""
+    """The broker's partitions, grouped by the id of the log directory that holds them."""
 
     broker_id: int32
     broker_epoch: int64 = -1

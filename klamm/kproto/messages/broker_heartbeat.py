@@ -22,7 +22,7 @@ class BrokerHeartbeatRequest(Message, key=63, versions="0-2", flexible="0+"):
 
 
 class BrokerHeartbeatResponse(Message, key=63, versions="0-2", flexible="0+"):
-    """Whether the broker is fenced, and whether it can stop because it leads no partitions."""
+    """Whether the broker is fenced, and whether it may shut down now that it leads no partitions."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -8,8 +8,8 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, ui
 class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):
     """A starting broker's listeners, supported features and log directories.
 
-    `incarnation_id` is new on every startup. v2 adds the directories (KIP-858). v3 adds the broker's previous epoch if
-    it shut down cleanly, otherwise -1 (KIP-966).
+    `incarnation_id` is new on every startup. v2 adds the directories (KIP-858). v3 adds the broker's previous epoch,
+    which is -1 unless the broker shut down cleanly (KIP-966).
     """
 
     broker_id: int32

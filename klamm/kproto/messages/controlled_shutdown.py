@@ -1,4 +1,7 @@
-"""ControlledShutdown (API 7): removed with ZooKeeper; only the key remains. Brokers now use heartbeats."""
+"""ControlledShutdown (API 7): an obsolete API of ZooKeeper mode. Only its API key remains.
+
+In KRaft mode, brokers request a controlled shutdown with BrokerHeartbeat.
+"""
 
 from __future__ import annotations
 

@@ -6,7 +6,10 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class CreateAclsRequest(Message, key=30, versions="1-3", flexible="2+"):
-    """The ACLs to add. Each allows or denies `principal` (such as "User:alice") an operation from `host` ("*" for any).
+    """The ACLs to add.
+
+    Each ACL allows or denies one operation on a resource. It applies to a `principal`, such as "User:alice", that
+    connects from `host`, where "*" means any host. The numeric codes are:
 
     - `resource_type`: 2 topic, 3 group, 4 cluster, 5 transactional id, 6 delegation token, 7 user (v3, KIP-373).
     - `resource_pattern_type`: 3 literal, 4 prefixed (KIP-290).

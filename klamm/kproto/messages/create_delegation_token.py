@@ -6,9 +6,10 @@ from klamm.kproto.schema import Message, Struct, int16, int32, int64, string, v
 
 
 class CreateDelegationTokenRequest(Message, key=38, versions="1-3", flexible="2+"):
-    """Create a token. A `max_lifetime_ms` of -1 means the broker's limit.
+    """Create a delegation token. A `max_lifetime_ms` of -1 means the broker's maximum lifetime.
 
-    v3 can name another owner (KIP-373). An empty or null owner means the requester.
+    From v3, the request can name another user as the token's owner (KIP-373). If the owner is empty or null, the
+    requester owns the token.
     """
 
     owner_principal_type: string | None = v("3+", default="")

@@ -6,11 +6,11 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int8, int16, int32, 
 
 
 class CreateTopicsRequest(Message, key=19, versions="2-7", flexible="5+"):
-    """Topics to create. Brokers forward the request to the controller (KIP-590).
+    """The topics to create. Brokers forward the request to the controller (KIP-590).
 
     `num_partitions` and `replication_factor` are -1 to use the broker's defaults (v4, KIP-464), and must be -1 if
-    `assignments` lists each partition's brokers. `validate_only` creates nothing. `timeout_ms` limits the wait for the
-    controller. From v6, a quota can reject the request (KIP-599).
+    `assignments` lists each partition's brokers. If `validate_only` is true, the request is only checked. `timeout_ms`
+    limits the wait for the controller. From v6, the request can be rejected because a quota is exceeded (KIP-599).
     """
 
     topics: list[CreatableTopic]
@@ -37,7 +37,7 @@ class CreateTopicsResponse(Message, key=19, versions="2-7", flexible="5+"):
     """For each topic, an error code or the properties of the new topic.
 
     v5 adds the number of partitions, the replication factor and the settings (KIP-525). If the client is not authorized
-    to see them, `topic_config_error_code` is set instead. v7 adds the topic id (KIP-516).
+    to see these properties, `topic_config_error_code` is set instead. v7 adds the topic id (KIP-516).
     """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 
 
 class DeleteAclsRequest(Message, key=31, versions="1-3", flexible="2+"):
-    """Filters as in DescribeAcls. Every ACL that matches one of them is deleted."""
+    """The filters that select the ACLs to delete. They work as in DescribeAcls."""
 
     filters: list[DeleteAclsFilter]
 

@@ -6,7 +6,10 @@ from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, string
 
 
 class DeleteTopicsRequest(Message, key=20, versions="1-6", flexible="4+"):
-    """The topics to delete: `topic_names` up to v5, and from v6 `topics`, each with a name or an id (KIP-516)."""
+    """The topics to delete.
+
+    Up to v5, they are listed in `topic_names`. From v6, they are listed in `topics`, each by name or by id (KIP-516).
+    """
 
     topics: list[DeleteTopicState] = v("6+", default=[])
     topic_names: list[string] = v("0-5", default=[], ignorable=True)

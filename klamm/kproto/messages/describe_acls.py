@@ -8,7 +8,8 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string
 class DescribeAclsRequest(Message, key=29, versions="1-3", flexible="2+"):
     """An ACL filter. A null string matches any value, and the code 1 matches any type or operation.
 
-    A `pattern_type_filter` of 2 (match) finds all ACLs that apply to the name: literal, prefixed and "*" (KIP-290).
+    If `pattern_type_filter` is 2 (match), the filter finds all ACLs that apply to the resource name, whether their
+    pattern is literal, prefixed or "*" (KIP-290).
     """
 
     resource_type_filter: int8

@@ -9,7 +9,8 @@ class DescribeClientQuotasRequest(Message, key=48, versions="0-1", flexible="1+"
     """A filter that selects quota entities.
 
     `entity_type` is "user", "client-id" or "ip". `match_type` is 0 to match the given name, 1 to match the default
-    entity, and 2 to match any name. If `strict` is true, entities that also have types not in the filter are excluded.
+    entity, and 2 to match any name. If `strict` is true, an entity only matches if all of its types are in the filter.
+    For example, a strict filter on "user" excludes quotas for a combination of user and client id.
     """
 
     components: list[ComponentData]
@@ -22,7 +23,10 @@ class DescribeClientQuotasRequest(Message, key=48, versions="0-1", flexible="1+"
 
 
 class DescribeClientQuotasResponse(Message, key=48, versions="0-1", flexible="1+"):
-    """Entities and their quotas by key, such as producer_byte_rate. An `entity_name` of null is the default entity."""
+    """The matching entities, each with its quotas, such as producer_byte_rate.
+
+    A null `entity_name` means the default entity.
+    """
 
     throttle_time_ms: int32 = 0
     error_code: int16

@@ -16,10 +16,11 @@ class DescribeLogDirsRequest(Message, key=35, versions="1-5", flexible="2+"):
 
 
 class DescribeLogDirsResponse(Message, key=35, versions="1-5", flexible="2+"):
-    """Each log directory's replicas, with sizes in bytes. `is_future_key` marks a replica that is being moved there.
+    """The replicas in each log directory, with their sizes in bytes.
 
-    v3 adds a top-level error. v4 adds the volume's size and free space, -1 if unknown (KIP-827). v5 adds whether the
-    directory is cordoned, so that it accepts no new partitions (KIP-1066).
+    `is_future_key` is true for a replica that is being moved to the directory. v3 adds a top-level error. v4 adds the
+    volume's size and free space, which are -1 if unknown (KIP-827). v5 adds whether the directory is cordoned, which
+    means that it accepts no new partitions (KIP-1066).
     """
 
     throttle_time_ms: int32 = 0

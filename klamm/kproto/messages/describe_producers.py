@@ -18,8 +18,8 @@ class DescribeProducersRequest(Message, key=61, versions="0", flexible="0+"):
 class DescribeProducersResponse(Message, key=61, versions="0", flexible="0+"):
     """Each partition's producers, with their epochs and last sequence numbers. The sequence is -1 if there is none.
 
-    `current_txn_start_offset` is -1 outside a transaction. A transaction that stays open blocks read-committed
-    consumers.
+    `current_txn_start_offset` is the first offset of the producer's open transaction, or -1 if no transaction is open.
+    Read-committed consumers cannot read past that offset.
     """
 
     throttle_time_ms: int32 = 0

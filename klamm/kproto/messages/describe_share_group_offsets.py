@@ -20,7 +20,10 @@ class DescribeShareGroupOffsetsRequest(Message, key=90, versions="0-1", flexible
 
 
 class DescribeShareGroupOffsetsResponse(Message, key=90, versions="0-1", flexible="0+"):
-    """The start offsets, -1 if there is none. v1 adds the lag in records, -1 if unknown (KIP-1226)."""
+    """Each partition's start offset, or -1 if it has none.
+
+    v1 adds the lag in records, which is -1 if unknown (KIP-1226).
+    """
 
     throttle_time_ms: int32 = 0
     groups: list[DescribeShareGroupOffsetsResponseGroup]

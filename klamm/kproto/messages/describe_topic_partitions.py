@@ -25,7 +25,7 @@ class DescribeTopicPartitionsRequest(Message, key=75, versions="0", flexible="0+
 
 
 class DescribeTopicPartitionsResponse(Message, key=75, versions="0", flexible="0+"):
-    """A page of topics and partitions. `next_cursor` is the start of the next page, or null after the last.
+    """A page of topics and partitions. `next_cursor` is the start of the next page, or null on the last page.
 
     `eligible_leader_replicas` have all committed records although they are not in the ISR. `last_known_elr` are
     replicas that were eligible until they shut down uncleanly.

@@ -6,9 +6,9 @@ from klamm.kproto.schema import Message, Struct, int8, int16, int32, string, v
 
 
 class ElectLeadersRequest(Message, key=43, versions="0-2", flexible="2+"):
-    """Elect leaders for `topic_partitions`, or for all if it is null.
+    """Elect leaders for `topic_partitions`, or for all partitions if that is null.
 
-    `election_type` is 0 for preferred, 1 for unclean.
+    `election_type` is 0 for a preferred leader election and 1 for an unclean election.
     """
 
     election_type: int8 = v("1+", default=0)
@@ -21,7 +21,7 @@ class ElectLeadersRequest(Message, key=43, versions="0-2", flexible="2+"):
 
 
 class ElectLeadersResponse(Message, key=43, versions="0-2", flexible="2+"):
-    """An error for each partition; ELECTION_NOT_NEEDED if the leader stays the same."""
+    """An error code for each partition. The code is ELECTION_NOT_NEEDED if the leader stays the same."""
 
     throttle_time_ms: int32 = 0
     error_code: int16 = v("1+", default=0)

@@ -1,4 +1,4 @@
-"""EndQuorumEpoch (API 54): the leader of the quorum resigns, so that an election starts without a timeout (KIP-595)."""
+"""EndQuorumEpoch (API 54): the quorum leader resigns, so that the voters start an election at once (KIP-595)."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, int64
 
 
 class ExpireDelegationTokenRequest(Message, key=40, versions="1-2", flexible="2+"):
-    """The token expires in `expiry_time_period_ms`, or now if that is negative."""
+    """Make the token expire `expiry_time_period_ms` from now, or immediately if that value is negative."""
 
     hmac: bytes
     expiry_time_period_ms: int64

@@ -66,8 +66,8 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
         class FetchPartition(Struct):
             """A partition and the offset to read from.
 
-            Epochs and `log_start_offset` are -1 if the client does not know or need them. `last_fetched_epoch` is the
-            epoch of the last record of a replica; the leader uses it to detect diverging logs.
+            The epochs and `log_start_offset` are -1 if the client does not know or need them. `last_fetched_epoch` is
+            the leader epoch of the last record that the follower has. The leader uses it to detect diverging logs.
             """
 
             partition: int32

@@ -19,7 +19,7 @@ from klamm.kproto.schema import (
 
 
 class FetchSnapshotRequest(Message, key=59, versions="0-1", flexible="0+"):
-    """Bytes of a snapshot file from `position` on, up to `max_bytes`."""
+    """Request up to `max_bytes` of a snapshot file, starting at the byte `position`."""
 
     cluster_id: string | None = v(default=None, tag=0)
     replica_id: int32 = -1
@@ -43,7 +43,7 @@ class FetchSnapshotRequest(Message, key=59, versions="0-1", flexible="0+"):
 
 
 class FetchSnapshotResponse(Message, key=59, versions="0-1", flexible="0+"):
-    """A part of the file, which can begin or end within a batch. `size` is the size of the whole file.
+    """A part of the snapshot file, which can begin or end within a batch. `size` is the size of the whole file.
 
     A node that is not the leader responds with the current leader.
     """

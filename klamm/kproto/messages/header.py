@@ -1,4 +1,7 @@
-"""The headers that precede every body (KIP-482). On the hot path `frame.py` reads and writes them."""
+"""The request and response headers, which precede every message body (KIP-482).
+
+The hot path does not use these classes: `frame.py` reads and writes the headers directly.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,8 @@ from klamm.kproto.schema import Message, int16, int32, string, v
 class RequestHeader(Message, versions="1-2", flexible="2+"):
     """The header of a request: API, version, correlation id and client id.
 
-    Version 2 is for flexible requests and ends with a tag section; `client_id` keeps its int16 length even there.
+    Version 2 is for flexible requests and ends with a tag section. Even in version 2, `client_id` has an int16 length
+    instead of a compact length.
     """
 
     request_api_key: int16

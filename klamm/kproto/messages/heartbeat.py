@@ -17,7 +17,7 @@ class HeartbeatRequest(Message, key=12, versions="0-4", flexible="4+"):
 class HeartbeatResponse(Message, key=12, versions="0-4", flexible="4+"):
     """An error code. REBALANCE_IN_PROGRESS tells the member to rejoin.
 
-    UNKNOWN_MEMBER_ID and ILLEGAL_GENERATION mean that it is no longer part of the current generation.
+    UNKNOWN_MEMBER_ID and ILLEGAL_GENERATION mean that the member is no longer part of the current generation.
     """
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)

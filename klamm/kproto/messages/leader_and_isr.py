@@ -1,4 +1,4 @@
-"""LeaderAndIsr (API 4): removed with ZooKeeper; only the key remains."""
+"""LeaderAndIsr (API 4): an obsolete API of ZooKeeper mode. Only its API key remains."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class LeaveGroupRequest(Message, key=13, versions="0-5", flexible="4+"):
 
 
 class LeaveGroupResponse(Message, key=13, versions="0-5", flexible="4+"):
-    """One error for the request, and from v3 on one for each member."""
+    """An error code for the whole request. From v3, the response also has an error code for each member."""
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)
     error_code: int16

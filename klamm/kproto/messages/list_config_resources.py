@@ -1,4 +1,4 @@
-"""ListConfigResources (API 74): list resources with settings."""
+"""ListConfigResources (API 74): list the resources that have settings."""
 
 from __future__ import annotations
 

@@ -28,11 +28,11 @@ class MetadataRequest(Message, key=3, versions="0-13", flexible="9+"):
 
 
 class MetadataResponse(Message, key=3, versions="0-13", flexible="9+"):
-    """The brokers, with their addresses on the request's listener, and the requested topics.
+    """The brokers, with their addresses on the listener that received the request, and the requested topics.
 
-    `controller_id` is -1 if unknown. A KRaft broker returns any live broker, because clients cannot connect to a
-    controller. `leader_id` is -1 while a partition has no leader. Authorized operations are bit fields, -2147483648 if
-    not requested.
+    `controller_id` is -1 if unknown. In KRaft mode, it is the id of any live broker, because clients cannot connect to
+    a controller. `leader_id` is -1 while a partition has no leader. The authorized operations are bit fields, and are
+    -2147483648 if they were not requested.
 
     v2 adds the cluster id (KIP-78), v5 offline replicas (KIP-112), v7 leader epochs (KIP-320) and v10 topic ids
     (KIP-516). In v13, the `error_code` REBOOTSTRAP_REQUIRED sends the client back to its bootstrap addresses

@@ -26,7 +26,10 @@ class OffsetForLeaderEpochRequest(Message, key=23, versions="2-4", flexible="4+"
 
 
 class OffsetForLeaderEpochResponse(Message, key=23, versions="2-4", flexible="4+"):
-    """The leader's highest epoch that does not exceed the requested one, and its end offset. -1 if there is none."""
+    """For each partition, the leader's highest epoch that does not exceed the requested epoch, and its end offset.
+
+    Both are -1 if there is no such epoch.
+    """
 
     throttle_time_ms: int32 = v(default=0, ignorable=True)
     topics: list[OffsetForLeaderTopicResult]

@@ -23,7 +23,8 @@ class ReadShareGroupStateSummaryRequest(Message, key=87, versions="0-1", flexibl
 class ReadShareGroupStateSummaryResponse(Message, key=87, versions="0-1", flexible="0+"):
     """Each share partition's start offset.
 
-    v1 adds the number of records from the start offset on whose delivery is complete, or -1 if unknown (KIP-1226).
+    v1 adds how many records at or after the start offset have completed their delivery, or -1 if that is unknown
+    (KIP-1226).
     """
 
     results: list[ReadStateSummaryResult]

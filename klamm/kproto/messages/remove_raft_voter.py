@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, string, uuid, v
 
 
 class RemoveRaftVoterRequest(Message, key=81, versions="0", flexible="0+"):
-    """The voter, by id and directory."""
+    """The voter to remove, identified by its node id and directory id."""
 
     cluster_id: string | None
     voter_id: int32

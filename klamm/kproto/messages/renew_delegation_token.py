@@ -6,7 +6,7 @@ from klamm.kproto.schema import Message, int16, int32, int64
 
 
 class RenewDelegationTokenRequest(Message, key=39, versions="1-2", flexible="2+"):
-    """Extend the token's expiry to `renew_period_ms` from now, or by the broker's default if that is -1."""
+    """Extend the token's expiry time to `renew_period_ms` from now. A value of -1 means the broker's default period."""
 
     hmac: bytes
     renew_period_ms: int64

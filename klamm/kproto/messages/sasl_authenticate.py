@@ -6,13 +6,13 @@ from klamm.kproto.schema import Message, int16, int64, string, v
 
 
 class SaslAuthenticateRequest(Message, key=36, versions="0-2", flexible="2+"):
-    """The next message of the client's mechanism."""
+    """The client's next message in the SASL exchange."""
 
     auth_bytes: bytes
 
 
 class SaslAuthenticateResponse(Message, key=36, versions="0-2", flexible="2+"):
-    """The next message of the server's SASL mechanism.
+    """The server's next message in the SASL exchange.
 
     v1 adds `session_lifetime_ms`, the time within which the client must re-authenticate (KIP-368). 0 means no limit.
     """

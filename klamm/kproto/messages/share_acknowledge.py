@@ -29,7 +29,7 @@ class ShareAcknowledgeRequest(Message, key=79, versions="1-2", flexible="0+"):
 
 
 class ShareAcknowledgeResponse(Message, key=79, versions="1-2", flexible="0+"):
-    """An error for each partition, and the leader if it has changed."""
+    """An error code for each partition, and the partition's new leader if the leader has changed."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

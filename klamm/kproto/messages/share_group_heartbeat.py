@@ -24,7 +24,7 @@ class TopicPartitions(Struct):
 
 
 class ShareGroupHeartbeatResponse(Message, key=76, versions="1", flexible="0+"):
-    """The member's epoch and, if it changed, its assignment. Several members can have the same partition."""
+    """The member's epoch, and its assignment if that has changed. A partition can be assigned to several members."""
 
     throttle_time_ms: int32 = 0
     error_code: int16

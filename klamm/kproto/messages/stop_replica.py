@@ -1,4 +1,4 @@
-"""StopReplica (API 5): removed with ZooKeeper; only the key remains."""
+"""StopReplica (API 5): an obsolete API of ZooKeeper mode. Only its API key remains."""
 
 from __future__ import annotations
 

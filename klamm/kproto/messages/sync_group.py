@@ -6,9 +6,11 @@ from klamm.kproto.schema import Message, Struct, int16, int32, string, v
 
 
 class SyncGroupRequest(Message, key=14, versions="0-5", flexible="4+"):
-    """The leader sends `assignments` for all members, and the others send an empty list and wait for the leader.
+    """Send the group's assignment, or wait for it.
 
-    v3 adds static members (KIP-345). v5 adds the protocol type and name, which must match the group's (KIP-559).
+    The group's leader sends `assignments` for all members. The other members send an empty list and wait for the
+    leader. v3 adds static members (KIP-345). v5 adds the protocol type and name, which must match the group's
+    (KIP-559).
     """
 
     group_id: string
@@ -25,7 +27,7 @@ class SyncGroupRequest(Message, key=14, versions="0-5", flexible="4+"):
 
 
 class SyncGroupResponse(Message, key=14, versions="0-5", flexible="4+"):
-    """The member's assignment, as the leader sent it; for consumers a ConsumerProtocolAssignment."""
+    """The member's assignment, as the leader sent it. For a consumer, the bytes are a ConsumerProtocolAssignment."""
 
     throttle_time_ms: int32 = v("1+", default=0, ignorable=True)
     error_code: int16

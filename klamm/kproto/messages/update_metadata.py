@@ -1,4 +1,4 @@
-"""UpdateMetadata (API 6): removed with ZooKeeper; only the key remains."""
+"""UpdateMetadata (API 6): an obsolete API of ZooKeeper mode. Only its API key remains."""
 
 from __future__ import annotations
 

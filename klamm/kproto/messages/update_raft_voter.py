@@ -6,7 +6,7 @@ from klamm.kproto.schema import MISSING, Message, Struct, int16, int32, string, 
 
 
 class UpdateRaftVoterRequest(Message, key=82, versions="0", flexible="0+"):
-    """The current properties of the voter."""
+    """The voter's current listeners, and the kraft.version levels that it supports."""
 
     cluster_id: string | None
     current_leader_epoch: int32

@@ -34,7 +34,7 @@ class VoteRequest(Message, key=52, versions="0-2", flexible="0+"):
 
 
 class VoteResponse(Message, key=52, versions="0-2", flexible="0+"):
-    """Whether the vote is granted, and the leader that the voter knows, or -1."""
+    """Whether the vote is granted, and the id of the leader that the voter knows, or -1 if it knows none."""
 
     error_code: int16
     topics: list[TopicData]

@@ -1,7 +1,7 @@
 """Validates the settings that a resource would have after AlterConfigs or IncrementalAlterConfigs.
 
-The controller rejects invalid settings with INVALID_CONFIG. The broker that receives the request rejects settings that
-cannot be changed at run time with INVALID_REQUEST.
+There are two checks. The broker that receives the request responds with INVALID_REQUEST if a setting cannot be changed
+at run time. The controller responds with INVALID_CONFIG if a setting is invalid.
 """
 
 from __future__ import annotations
@@ -69,7 +69,10 @@ def check_settings(kind: Kind, resource_name: str, layers: Layers, settings: Map
 
 
 def check_broker_name(name: str) -> None:
-    """Raise KafkaError (INVALID_REQUEST) unless `name` is a node id or empty, which means all brokers."""
+    """Check the name of a broker config resource, which must be a node id, or empty for all brokers.
+
+    Raises KafkaError (INVALID_REQUEST) for any other name.
+    """
     if not name:
         return
     node_id = parse_node_id(name)

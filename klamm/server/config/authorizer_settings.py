@@ -53,7 +53,11 @@ def is_open_by_default(texts: Mapping[str, str]) -> bool:
 
 
 def authorizer_warning(texts: Mapping[str, str]) -> str | None:
-    """Return a warning if the authorizer class is replaced, or if authorizer settings are set without an authorizer."""
+    """Return a warning about the authorizer settings, or None if there is nothing to warn about.
+
+    There is a warning if klamm uses StandardAuthorizer in place of the configured class, or if authorizer settings are
+    set although no authorizer is configured.
+    """
     authorizer = texts.get(CLASS_NAME, "").strip()
     if authorizer not in ("", STANDARD_AUTHORIZER):
         return f"{CLASS_NAME}: {authorizer} is not available, {STANDARD_AUTHORIZER} is used"

@@ -100,7 +100,7 @@ _THREADS: Final = (
 )  # fmt: skip
 """The thread count settings. A single change can at most halve or double a count.
 
-As in Kafka, this rule is enforced for all of these settings, even those that have no effect in klamm.
+klamm enforces this rule of Kafka for all of these settings, even for those that have no effect in klamm.
 """
 
 
@@ -140,8 +140,8 @@ def _refused_threads(name: str, current: int, threads: int) -> str:
 def check_own_id(broker: Broker, name: str, kind: str, unexpected: str) -> None:
     """Raise KafkaError (INVALID_REQUEST) unless `name` is this broker's id.
 
-    Kafka's messages differ by API. `kind` is "Node" or "Broker", and `unexpected` is a format string that takes the
-    expected and the received id.
+    Kafka's error messages differ by API, so the caller supplies the wording. `kind` is "Node" or "Broker", and
+    `unexpected` is a format string that takes the expected and the received id.
     """
     node_id = parse_node_id(name)
     if node_id is None:

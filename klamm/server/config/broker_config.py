@@ -1,9 +1,11 @@
-"""Loads a node's configuration from several layers. Every value is parsed and validated, and remembers its origin.
+"""Loads a node's configuration from several layers. Every value is parsed and validated, and its origin is recorded.
 
-From lowest to highest precedence, the layers are Kafka's defaults, the profile, the properties file, the environment
-and the command line. The caller passes in the file's content and the environment. An invalid value is an error in any
-layer. An unknown name is an error in the file and on the command line, but only a warning in the environment, which
-other programs use as well (docs/internals/decisions/0002-unknown-settings.md).
+From lowest to highest precedence, the layers are Kafka's defaults, the profile (a set of klamm's own defaults), the
+properties file, the environment and the command line. The caller passes in the file's content and the environment.
+
+An invalid value is an error in any layer. An unknown name is an error in the file and on the command line. In the
+environment it is only a warning, because other programs use the environment too
+(docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations
@@ -68,9 +70,12 @@ class BrokerConfig:
         self.cluster_id = cluster_id
         """The cluster id to format the storage with, from CLUSTER_ID, or None if that is not set."""
         self.scram_users: Mapping[tuple[str, str], str] = {}
-        """The SCRAM passwords to format the storage with, by (mechanism, user). They come from Bitnami's variables."""
+        """The SCRAM passwords to add when the storage is formatted, by (mechanism, user).
+
+        They come from the environment variables of Bitnami's Kafka image.
+        """
         self.has_added_listener = False
-        """Whether klamm appended a controller listener to `listeners`, as it does for a single node that has none."""
+        """Whether klamm added a controller listener to `listeners`. It does so for a single node that has none."""
         self.java_properties = java_properties
         """The system properties in KAFKA_OPTS."""
         for key in self._keys.values():
@@ -265,7 +270,7 @@ class BrokerConfig:
 
     @property
     def quorum_voters(self) -> dict[Integer, Address]:
-        """controller.quorum.voters by node id; empty if the voters are in the metadata (KIP-853)."""
+        """The addresses in controller.quorum.voters, by node id. Empty if the voters are in the metadata (KIP-853)."""
         return parse_voters(self.strings("controller.quorum.voters")) or {}
 
     @property
@@ -348,7 +353,10 @@ class _ConfigLoader:
             secret = name if key is not None and key.is_sensitive else ""
 
     def complete(self, host: str | None, port: int | None) -> None:
-        """Add single-node defaults unless the settings describe a larger cluster, then apply `host` and `port`."""
+        """Complete the settings with single-node defaults, and apply `host` and `port` to the first client listener.
+
+        The single-node defaults are not added if the settings describe a larger cluster.
+        """
         advertised = self.settings.get(ADVERTISED)
         is_only_advertised = False
         if advertised is not None and advertised.origin.layer == ENVIRONMENT and LISTENERS not in self.settings:
@@ -369,10 +377,11 @@ class _ConfigLoader:
                 self.add(name, text, Origin(OVERRIDE, "--host and --port"))
 
     def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
-        """Keep using the log directories that an earlier klamm version created by splitting a path.
+        """Keep using the log directories that an earlier klamm version created by splitting a path at its commas.
 
-        Earlier versions treated a comma in a path as a list separator. If all parts of the split path are formatted
-        directories and the intended path is not, the parts replace the setting and a warning is added.
+        For example, earlier versions treated the path `/data/a,b` as the list of `/data/a` and `b`. If all parts of the
+        split path are formatted directories and the intended path is not, the parts replace the setting and a warning
+        is added.
         """
         name = "log.dirs" if "log.dirs" in self.settings else "log.dir"
         if name not in self._given_paths:

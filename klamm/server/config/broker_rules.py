@@ -1,6 +1,7 @@
-"""Checks that a node's settings are consistent with each other, as Kafka does. There is one function per topic area.
+"""Checks that a node's settings are consistent with each other, as Kafka does.
 
-The listener checks are in `listeners.py`. Each check raises `ConfigError` for the first invalid setting.
+There is one function for each group of related settings. The listener checks are in `listeners.py`. Each check raises
+`ConfigError` for the first invalid setting.
 """
 
 from __future__ import annotations
@@ -97,7 +98,10 @@ def check(config: BrokerConfig) -> tuple[str, ...]:
 
 
 def _check_protection(config: BrokerConfig) -> None:
-    """Reject dynamic changes to unsupported settings, which would also be rejected at startup."""
+    """Raise UnsupportedSettingError if a dynamic change asks for a security feature that klamm does not support.
+
+    The same settings would also be rejected at startup.
+    """
     if any(config.origin(name).layer == DYNAMIC for name in config.static):
         for name, value, reason in refusals(config.static):
             raise UnsupportedSettingError(name, value, reason, config.origin(name).place)

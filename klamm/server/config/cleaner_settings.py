@@ -1,4 +1,4 @@
-"""The effective settings of the log cleaner (`log.cleaner.*`), with dynamic changes."""
+"""The effective settings of the log cleaner (`log.cleaner.*`), including dynamic changes."""
 
 from __future__ import annotations
 

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 def complete(broker: Broker, context: RequestContext, request: Any, results: Mapping[int, Any]) -> Work[Any]:
-    """Forward the undecided resources of `request` to the controller, and return the complete response.
+    """Forward the remaining resources of `request` to the controller, and return the complete response.
 
-    `results` holds the results that this broker has already decided, by resource index. A warning is logged for changed
-    settings that have no effect.
+    `results` holds the results of the resources that this broker has already handled itself, by resource index. All
+    other resources are forwarded. A warning is logged for changed settings that have no effect.
     """
     if results:
         rest = [resource for i, resource in enumerate(request.resources) if i not in results]
@@ -44,11 +44,13 @@ def complete(broker: Broker, context: RequestContext, request: Any, results: Map
 
 
 def _send(broker: Broker, context: RequestContext, request: Any) -> Work[Any]:
-    """Send a request to the controller, wrapping it in an Envelope only if that affects the response.
+    """Send a config change to the controller, wrapping it in an Envelope only if that affects the response.
 
-    That is the case for broker settings, some of which controllers accept only in an Envelope, as proof that a broker
-    has validated them. It is also the case for an unknown resource type, whose error message differs without an
-    Envelope.
+    An Envelope is used in two cases:
+
+    - The request changes broker settings. Controllers accept some of these only in an Envelope, which proves that a
+      broker has validated them.
+    - The request has an unknown resource type. The error message for that would differ without an Envelope.
     """
     if any(each.resource_type == BROKER_RESOURCE or each.resource_type not in KINDS for each in request.resources):
         return (yield from forward(broker, context, request))

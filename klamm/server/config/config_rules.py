@@ -23,7 +23,7 @@ KINDS: dict[int, Kind] = {
     CLIENT_METRICS_RESOURCE: keys.CLIENT_METRICS,
     GROUP_RESOURCE: keys.GROUP,
 }
-"""Maps the protocol's resource types to the kinds of key tables."""
+"""Maps each config resource type of the protocol to the `Kind` that selects its table of config keys."""
 
 
 class ServerConfigRules:

@@ -107,7 +107,10 @@ _DEFINED_EARLY: Final = (
     "segment.bytes", "flush.messages", "retention.bytes", "max.compaction.lag.ms", "index.interval.bytes",
     "retention.ms",
 )  # fmt: skip
-"""Topic settings that come first in their bucket of Kafka's HashMap, because Kafka defines them earlier."""
+"""The topic settings that come first within their bucket of Kafka's HashMap, because Kafka defines them earlier.
+
+They are needed to list settings in the same order as Kafka does.
+"""
 
 
 def _in_order(names: Iterable[str]) -> list[str]:
@@ -132,8 +135,9 @@ def describe_default_broker(layers: Layers, names: Iterable[str] | None = None) 
 def created_topic_configs(layers: Layers) -> list[ConfigEntry]:
     """Return a new topic's settings for the CreateTopics response (KIP-525), sorted by name and without synonyms.
 
-    Unlike DescribeConfigs, this tries all synonyms in one layer before it moves to the next. For example, retention.ms
-    has the source STATIC_BROKER_CONFIG if log.retention.hours is set in the properties file.
+    The source of a setting is determined differently than in DescribeConfigs: all synonyms are tried in one config
+    layer before the next layer is tried. For example, retention.ms has the source STATIC_BROKER_CONFIG if
+    log.retention.hours is set in the properties file.
     """
     entries = []
     for name, key in sorted(definitions(TOPIC).items()):

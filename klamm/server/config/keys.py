@@ -79,7 +79,10 @@ class OneOf(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """Refers to a validator in `values.py` by `name`. `expected` describes valid values in the error message."""
+    """A custom validator for a config key.
+
+    `name` identifies the validator in `values.py`, and `expected` describes the valid values for error messages.
+    """
 
     name: str
     expected: str

@@ -66,7 +66,7 @@ class Layers(NamedTuple):
 
 
 def first_with_unit(names: Iterable[str], get: Callable[[str], Value | None]) -> Value | None:
-    """Return the value of the first setting in `names` that has a value, with minutes and hours converted to ms."""
+    """Return the value of the first setting in `names` that has a value. Minutes and hours are converted to ms."""
     for name in names:
         value = get(name)
         if value is not None:
@@ -82,7 +82,8 @@ def unit_ms(name: str) -> int:
 def inherited_values(kind: Kind, layers: Layers) -> dict[str, Value | None]:
     """Return the values that a topic or group would have without overrides.
 
-    Each value comes from the key's broker synonyms if it has any, and otherwise from the key's default.
+    A key inherits its value from the corresponding broker settings (its synonyms). A key that has no synonyms gets its
+    default.
     """
     values: dict[str, Value | None] = {}
     for key in definitions(kind).values():

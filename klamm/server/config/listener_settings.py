@@ -29,7 +29,7 @@ LOGIN_MODULES: Final = {
 }
 """Kafka's login module class for each family of SASL mechanisms."""
 STORE_KEYS: Final = ("ssl.keystore.", "ssl.key.password", "ssl.truststore.")
-"""The prefixes of the keys that can be changed for an open listener."""
+"""The prefixes of the settings that can be changed while a listener is open."""
 
 _PREFIX: Final = "listener.name."
 _REAUTH: Final = "connections.max.reauth.ms"
@@ -112,7 +112,7 @@ def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
 def prefixed_key(name: str) -> ConfigKey | None:
     """Return the definition of a broker setting with any listener or mechanism prefix, or None if it is unknown.
 
-    `broker_key` accepts only the prefixes that DescribeConfigs recognizes.
+    This accepts more names than `broker_key`, which accepts only the prefixes that DescribeConfigs recognizes.
     """
     key = broker_key(name)
     if key is None and name.startswith(_PREFIX):

@@ -17,7 +17,7 @@ from klamm.tuples import NamedTuple
 _ENDPOINT: Final = r"(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
 _NON_ROUTABLE: Final = "0.0.0.0"
 ANY_HOST: Final = frozenset({"", _NON_ROUTABLE, "::"})
-"""Hosts that mean all interfaces. Clients cannot connect to them."""
+"""The host values that mean "all interfaces". They can be bound, but clients cannot connect to them."""
 
 LISTENERS: Final = "listeners"
 ADVERTISED: Final = "advertised.listeners"
@@ -49,9 +49,11 @@ class Endpoint(NamedTuple):
 class Listeners(NamedTuple):
     """The listeners of a node, by role.
 
-    `broker` and `controller` are the bound addresses. `inter_broker` names the listener for requests between brokers,
-    and `inter_broker_is_named` says whether inter.broker.listener.name selected it. `security_protocols` maps listener
-    names to protocols. `with_entry` holds the names that appear in advertised.listeners.
+    - `broker` and `controller` are the bound addresses.
+    - `inter_broker` names the listener for requests between brokers.
+    - `inter_broker_is_named` is true if inter.broker.listener.name selected that listener.
+    - `security_protocols` maps listener names to protocols.
+    - `with_entry` holds the names of the listeners that appear in advertised.listeners.
     """
 
     broker: tuple[Endpoint, ...]
@@ -110,7 +112,10 @@ def resolve_listeners(settings: Settings) -> Listeners:
 
 
 def parse_listeners(key: str, entries: Sequence[str], protocols: Mapping[str, str]) -> tuple[Endpoint, ...]:
-    """Parse `NAME://host:port` entries. Raises ConfigError for `key` if one is invalid or a name is duplicated."""
+    """Parse the `NAME://host:port` entries of the setting `key`.
+
+    Raises ConfigError if an entry is invalid or a listener name is duplicated.
+    """
     endpoints = []
     for entry in entries:
         match = re.fullmatch(_ENDPOINT, entry)
@@ -174,10 +179,10 @@ def _inter_broker(settings: Settings, protocols: Mapping[str, str]) -> str:
 def _advertised_controllers(
     settings: Settings, names: Sequence[str], listening: Sequence[Endpoint], advertised: Sequence[Endpoint]
 ) -> tuple[Endpoint, ...]:
-    """Return the advertised address of each controller listener. It defaults to the bound address.
+    """Return the advertised address of each controller listener, which defaults to the bound address.
 
-    If the first listener is bound to all interfaces, it defaults to this node's address in controller.quorum.voters
-    instead. KIP-853 keeps this rule for static quorums.
+    If the first controller listener is bound to all interfaces, its default is this node's address in
+    controller.quorum.voters instead. KIP-853 keeps this rule for static quorums.
     """
     voters = parse_voters(settings.strings("controller.quorum.voters")) or {}
     node_id = settings.get("node.id")

@@ -1,7 +1,7 @@
-"""Warns about settings that have no effect in klamm, at startup and after a change. Each reason gets one line.
+"""Warns about settings that have no effect in klamm, at startup and after a change.
 
-A setting with its default value causes no warning. The tables in `manual/`, which record each setting's effect, are
-imported only when there is something to look up.
+Settings that have no effect for the same reason share one log line. A setting with its default value causes no warning.
+The tables in `manual/`, which record each setting's effect, are imported only when there is something to look up.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ A node that sets only these does not need to import `manual/` at startup.
 
 
 def warnings(settings: Mapping[str, str]) -> Iterator[str]:
-    """Yield one warning for each reason why some of a node's `settings` have no effect."""
+    """Yield warnings about those of a node's `settings` that have no effect, with one warning per reason."""
     names = sorted(settings.keys() - OFTEN_SET)
     candidates = [name for name in names if not _is_default(BROKER, name, settings[name])]
     if candidates:
@@ -120,7 +120,7 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
 def refuse_protection(static: Mapping[str, str], changes: Mapping[str, str | None]) -> None:
     """Raise INVALID_CONFIG if a change of broker settings asks for a security feature that klamm does not support.
 
-    `static` holds the node's other settings.
+    `changes` are checked together with `static`, the node's static settings.
     """
     texts = {name: text for name, text in changes.items() if text is not None}
     for name, value, reason in refusals({**static, **texts}):

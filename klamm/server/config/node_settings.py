@@ -62,7 +62,7 @@ def needs_machine_name(config: BrokerConfig) -> bool:
 def controller_endpoints(
     config: BrokerConfig, ports: Mapping[str, int] | None = None, machine: str = ""
 ) -> tuple[Endpoint, ...]:
-    """Return the controller listeners to register, except those that have no port yet.
+    """Return the endpoints to register for the controller listeners. Listeners without a port yet are omitted.
 
     `ports` holds the ports that the system has chosen for port 0, by listener name. `machine` is the host to register
     for listeners that bind all interfaces, and defaults to localhost.

@@ -88,7 +88,10 @@ def _resources() -> Iterator[str]:
 
 
 def _tables(names: list[str], keys: Mapping[str, ConfigKey], table: Mapping[str, Row]) -> Iterator[str]:
-    """Yield a Markdown table of the effective settings, then lists of the other settings, grouped by reason."""
+    """Yield a Markdown table of the settings that have an effect, and then lists of the other settings.
+
+    The other settings are grouped by the reason why they have no effect or are refused.
+    """
     working = [name for name in names if table[name].state == EFFECTIVE]
     if working:
         yield "\n| Setting | Default | Description | Dynamic |\n| --- | --- | --- | --- |\n"

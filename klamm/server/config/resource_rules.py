@@ -1,6 +1,7 @@
 """Checks the settings of topics, groups and client metrics subscriptions when they are created or altered.
 
-The checks get all settings that the resource will have, and raise `KafkaError` with Kafka's code and message.
+Each check receives all settings that the resource will have, not only the changed ones. It raises `KafkaError` with
+Kafka's code and message.
 """
 
 from __future__ import annotations

@@ -16,9 +16,9 @@ DYNAMIC: Final = "dynamic"
 
 
 class Origin(NamedTuple):
-    """Where a value came from.
+    """Where a setting's value came from.
 
-    `layer` is one of the constants above, and `place` names the line, variable or profile.
+    `layer` is one of this module's layer constants, and `place` names the file line, environment variable or profile.
     """
 
     layer: str

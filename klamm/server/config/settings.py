@@ -27,7 +27,10 @@ class Settings:
         settings.
         """
         self.always_compacted: set[str] = set()
-        """The topics that are always compacted, because they hold a service's state that retention must not delete."""
+        """The topics that are compacted whatever their `cleanup.policy` says.
+
+        They hold the state of a service, which retention must not delete.
+        """
 
     def layers(self, image: MetadataImage, resource_type: int, name: str, broker: str | None = None) -> Layers:
         """Return the layers of settings for one resource. Pass `broker` to use another broker's dynamic settings."""
@@ -68,9 +71,11 @@ class Settings:
     def group(self, image: MetadataImage, group_id: str) -> dict[str, Value | None]:
         """Return all effective settings of a group.
 
-        With `klamm.lenient`, the coordinator may shorten intervals that the user has not set. The result then has extra
-        keys: `PROTOCOL.min.heartbeat.interval.ms` is the shortest heartbeat interval that it may choose, and
-        `PROTOCOL.max.assignment.interval.ms` is the longest time between assignments.
+        If `klamm.lenient` is on, the coordinator may shorten intervals that the user has not set. The result then has
+        two extra keys for each group protocol:
+
+        - `PROTOCOL.min.heartbeat.interval.ms` is the shortest heartbeat interval that the coordinator may choose.
+        - `PROTOCOL.max.assignment.interval.ms` is the longest time between assignments.
         """
         layers = self.layers(image, GROUP_RESOURCE, group_id)
         values = group_values(layers)

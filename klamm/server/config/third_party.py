@@ -1,7 +1,7 @@
 """Setting names that Kafka does not define but that are common in real configurations.
 
-They are accepted with a warning. Config provider parameters cause no warning, because `klamm start` has already used
-them. All other unknown names are rejected (docs/internals/decisions/0002-unknown-settings.md).
+They are accepted with a warning. The parameters of config providers (`config.providers.*`) cause no warning, because
+`klamm start` uses them. All other unknown names are rejected (docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations
@@ -68,7 +68,10 @@ REMOVED_PREFIXES: Final = ("zookeeper.",)
 
 
 def warning_for(name: str) -> str | None:
-    """Return the warning for an unknown setting. "" means accept it silently, and None means reject it."""
+    """Return the warning to log for a setting that Kafka does not define.
+
+    Returns "" if the setting is accepted silently, and None if it must be rejected.
+    """
     if name.startswith("config.providers."):
         return ""
     if name in PLUGIN_KEYS:

@@ -1,6 +1,7 @@
 """Parses and renders values of settings, like Kafka's ConfigDef.
 
-An invalid value raises `ConfigError` with the key, the value, what is expected, and Kafka's message for responses.
+An invalid value raises `ConfigError`. The error has the key, the value, a description of the valid values, and the
+message that Kafka would send to a client.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class ConfigError(ValueError):
 
     @property
     def sent(self) -> str:
-        """The error message to send to clients: Kafka's own if it is known."""
+        """The error message to send to clients. This is Kafka's message if it is known, and otherwise klamm's."""
         return self._sent or str(self)
 
 
@@ -81,7 +82,10 @@ def invalid_value(name: str, value: object, reason: str) -> str:
 
 
 class Paths(str):
-    """A comma-separated list that remembers its entries, because a path may contain commas or surrounding spaces."""
+    """A comma-separated string of paths that also stores the individual paths.
+
+    The string cannot simply be split again, because a path may contain commas or surrounding spaces.
+    """
 
     entries: tuple[str, ...]
 
@@ -288,11 +292,14 @@ _RULES: Final[dict[str, tuple[Callable[[Value], bool], str]]] = {
         "format 'by_duration:<PnDTnHnMn.nS>'.",
     ),
 }
-"""Each rule's validator and Kafka's error message. The message is empty for settings that requests cannot change."""
+"""Maps the name of each validation `Rule` to its validator function and Kafka's error message.
+
+The message is empty for settings that requests cannot change.
+"""
 
 
 def _java_double(value: float) -> str:
-    """Format like Java's Double.toString: with an exponent below 1e-3 and from 1e7."""
+    """Format a number like Java's Double.toString, which uses an exponent for values below 1e-3 or at least 1e7."""
     if value != value:
         return "NaN"
     if value in (float("inf"), float("-inf")):

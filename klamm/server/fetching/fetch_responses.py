@@ -35,9 +35,9 @@ def unreadable(index: int, code: int) -> Data:
 
 
 def diverging_epoch(log: PartitionLog, cached: CachedPartition) -> Data.EpochEndOffset | None:
-    """Return where the client's log diverges from this one, given its last fetched epoch, or None (KIP-595).
+    """Return the epoch and offset at which the client's log diverges from `log`, or None if it does not (KIP-595).
 
-    Raises KafkaError (OFFSET_OUT_OF_RANGE).
+    This is determined from the client's last fetched epoch. Raises KafkaError (OFFSET_OUT_OF_RANGE).
     """
     last_epoch = cached.last_fetched_epoch
     epoch, end_offset = log.end_offset_for_epoch(last_epoch)

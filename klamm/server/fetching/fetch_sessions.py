@@ -47,7 +47,7 @@ class CachedPartition:
     def __init__(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> None:
         self.topic = topic
         self.name: str | None = None
-        """The topic's name, saved when its replica disappears."""
+        """The topic's name. It is saved when the partition's replica is removed from this broker."""
         self.replica: Replica | None = None
         """The replica that was last read."""
         self.index = requested.partition
@@ -121,8 +121,9 @@ def _forgotten(request: FetchRequest, by_id: bool) -> Iterable[Key]:
 
 
 class FetchSessions:
-    """A broker's cache of up to `slots` fetch sessions. A new session may evict one that was idle for
-    `min_eviction_ms`.
+    """A broker's cache of up to `slots` fetch sessions.
+
+    If the cache is full, a new session may evict a session that has been idle for `min_eviction_ms`.
     """
 
     def __init__(self, slots: int, entropy: Entropy, min_eviction_ms: float = 120000) -> None:
@@ -133,7 +134,7 @@ class FetchSessions:
         self.evictions = 0
 
     def begin(self, request: FetchRequest, by_id: bool, now_ms: float, new: NewSession = FetchSession) -> FetchContext:
-        """Apply a request to its session, or create a session with `new`.
+        """Apply a Fetch request to its session, or create a session with the factory `new`.
 
         A follower's fetch always gets a session object, which has id 0 if it is not cached. Raises KafkaError if the
         session is unknown, the epoch is wrong, or the request switches between topic names and ids.
@@ -173,16 +174,20 @@ class FetchSessions:
         return FetchContext(existing.wants, existing, True)
 
     def check_owner(self, session_id: int, principal: str) -> None:
-        """Raise KafkaError if another principal opened the session.
+        """Raise KafkaError if the session was opened by a principal other than `principal`.
 
-        Later requests of a session do not name its topics, so taking over a session would bypass authorization.
+        Taking over a session would bypass authorization, because the later requests of a session do not name its
+        topics.
         """
         session = self._sessions.get(session_id)
         if session is not None and session.owner != principal:
             raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)
 
     def begin_in_parts(self, request: FetchRequest, by_id: bool, now_ms: float) -> Work[FetchContext]:
-        """Do what `begin` does for a consumer's request with many partitions, yielding between chunks."""
+        """Apply a consumer's Fetch request to its session, yielding to the event loop between chunks of partitions.
+
+        This is the equivalent of `begin` for requests with many partitions.
+        """
         head = copy(request)
         head.topics, head.forgotten_topics_data = [], []
         fetch = self.begin(head, by_id, now_ms)
@@ -230,7 +235,10 @@ class FetchSessions:
         self._sessions[session_id] = session
 
     def _make_room(self, now_ms: float, is_follower: bool) -> bool:
-        """Free a slot and return True if possible. A follower's session may also evict an active consumer's session."""
+        """Make room for a new session, evicting another if necessary. Return whether a slot is now free.
+
+        If the new session is a follower's, it may also evict a consumer's session that is still active.
+        """
         if len(self._sessions) < self._slots:
             return True
         if not self._sessions:

@@ -56,7 +56,7 @@ def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> Fet
 
 
 class _FollowerFetch:
-    """One Fetch request of a follower. It implements `Waiting` for the follower's session."""
+    """One Fetch request of a follower. It implements `WaitingFollowerFetch`, so that its session can wake it up."""
 
     __slots__ = (
         "_broker",
@@ -134,9 +134,9 @@ class _FollowerFetch:
         return fetch_response(results, session.id, context.api_version, replicas.image)
 
     def _read(self, *, is_arrival: bool = False, is_stale: bool = False) -> bool:
-        """Read the changed partitions.
+        """Read the partitions that have changed.
 
-        Return True to respond now, because there are enough bytes or an urgent result.
+        Return True if the response should be sent now, because there are enough bytes or a result that must not wait.
         """
         session, request, results = self._session, self._request, self._results
         max_bytes = min(request.max_bytes, self._broker.fetch_max_bytes)
@@ -170,7 +170,7 @@ class _FollowerFetch:
         return is_urgent or self._is_full or total >= min(request.min_bytes, max_bytes)
 
     def _is_settled(self, cached: FollowerPartition, data: Data) -> bool:
-        """Return whether the partition can be skipped until it calls `on_change`, because `data` is up to date.
+        """Return whether later fetches can skip the partition until it calls `on_change`, because `data` is up to date.
 
         A partition is never skipped for an out-of-sync follower. That follower may join the ISR as soon as the metadata
         allows it, and the partition does not call `on_change` when that happens.
@@ -247,7 +247,10 @@ class _FollowerFetch:
 
 
 def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
-    """Return whether the log continues after the `size` bytes read from `offset`, which means the response is full."""
+    """Return whether the log has more data after the `size` bytes that were read from `offset`.
+
+    If it has, the read was cut short and the response counts as full.
+    """
     start = log.reader.position_of(offset)
     return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
 

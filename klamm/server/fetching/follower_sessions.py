@@ -1,8 +1,8 @@
 """Fetch sessions of followers, which track the partitions that have changed.
 
 A follower may fetch thousands of partitions, of which only a few change. Partitions report their changes to the
-session, so a request costs O(changed partitions). An unchanged partition counts as fetched: a follower at the log end
-offset was caught up at the time of its last fetch.
+session, so a request costs O(changed partitions). A request counts as a fetch of the unchanged partitions too: if the
+follower is at a partition's log end offset, it was caught up at the time of its last request.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ class WaitingFollowerFetch(Protocol):
     """A session's fetch that is waiting for records."""
 
     def look(self) -> None:
-        """Reread the changed partitions, and respond if there is enough."""
+        """Reread the changed partitions, and respond if there is enough data."""
         ...
 
     def finish(self) -> None:
-        """Respond with what was read."""
+        """Stop waiting, and respond with the data read so far."""
         ...
 
 
@@ -50,7 +50,7 @@ class FollowerPartition(CachedPartition):
     def watch(self, partition: Partition) -> None:
         """Subscribe to the changes of `partition`, displacing any other session of the same follower.
 
-        Arrival order does not tell which of two sessions is current, because a request from a lost connection may
+        The displaced session may be the one that the follower really uses, because a request from a lost connection can
         arrive late. So if the displaced session ever fetches again, it rereads the partition and takes the subscription
         back.
         """
@@ -92,7 +92,11 @@ class FollowerPartition(CachedPartition):
 
 
 class FollowerSession(FetchSession):
-    """A follower's fetch session. `changed` holds the partitions to read. A session with id 0 lasts for one fetch."""
+    """A follower's fetch session.
+
+    `changed` holds the partitions that have changed and must be read again. A session with id 0 is not cached, and
+    lasts for only one fetch.
+    """
 
     __slots__ = ("_wake_later", "_will_wake", "changed", "last_fetch_ms", "replica_id", "waiting", "was_touched")
 
@@ -132,7 +136,7 @@ class FollowerSession(FetchSession):
         cached.leave()
 
     def touch(self) -> None:
-        """Make the waiting fetch read again at the end of this event loop iteration."""
+        """Make the waiting fetch reread its changed partitions at the end of this event loop iteration."""
         if self.waiting is None:
             self.was_touched = True
         elif not self._will_wake:

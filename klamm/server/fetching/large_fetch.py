@@ -22,7 +22,10 @@ _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 class ConsumerFetch(Protocol):
-    """The interface of the fetch object in `handlers/fetch.py`. `results` holds the results of the last `read`."""
+    """The interface of a consumer's fetch in progress, which `handlers/fetch.py` implements.
+
+    `results` holds the results of the last `read`.
+    """
 
     fetch: FetchContext
     results: list[tuple[CachedPartition, Data]]
@@ -44,7 +47,7 @@ def serve(
     now_ms: float,
     new: Callable[[FetchContext], ConsumerFetch],
 ) -> Work[FetchResponse]:
-    """Serve a request for which `is_large` is true. Raises KafkaError for session errors."""
+    """Serve a Fetch request with very many partitions (see `is_large`). Raises KafkaError for session errors."""
     fetch = yield from sessions.begin_in_parts(request, by_id, now_ms)
     return (yield from read_and_respond(new(fetch)))
 
@@ -74,9 +77,10 @@ def read_and_respond(reading: ConsumerFetch) -> Work[FetchResponse]:
 
 
 def _read(reading: ConsumerFetch) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
-    """Read all partitions.
+    """Read all partitions of the fetch, and return three values.
 
-    Return whether there is enough data, the list of partitions, and the `_marks` value that each had when it was read.
+    They are whether there is enough data to respond, the list of partitions, and each partition's progress marker (see
+    `_marks`) at the time it was read.
     """
     is_enough = False
     wants = list(reading.fetch.wants.values())
@@ -103,7 +107,10 @@ def _marks(wants: Sequence[CachedPartition]) -> list[int]:
 
 
 def _append(whole: FetchResponse, part: FetchResponse) -> None:
-    """Append the partitions of `part` to `whole`, merging a topic that spans both."""
+    """Append the partitions of the response `part` to the response `whole`.
+
+    If the last topic of `whole` is also the first topic of `part`, the two entries are merged.
+    """
     first, last = part.responses[0], whole.responses[-1]
     if (first.topic, first.topic_id) == (last.topic, last.topic_id):
         last.partitions += first.partitions

@@ -1,8 +1,9 @@
-"""Lets a consumer's fetch wait for more bytes. New bytes are only counted; the logs are read once, at the end.
+"""Lets a consumer's fetch wait for more bytes.
 
-An append costs a waiting fetch O(1), however many partitions it covers. The count is the estimate of Kafka's
+While the fetch waits, new bytes are only counted. The logs are read once, when the wait ends. An append therefore costs
+O(1) per waiting fetch, however many partitions the fetch covers. The count is the same estimate as in Kafka's
 `DelayedFetch`: the bytes up to the high watermark or last stable offset, capped at each partition's fetch limit. A
-fetch from an older segment does not wait.
+fetch whose offset is in an older segment does not wait.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ class _Watch:
     def __init__(self, fetch: WaitingFetch, cached: CachedPartition, replica: Replica) -> None:
         self.fetch, self.cached, self.replica = fetch, cached, replica
         self.end = cached.fetch_offset
-        """The end of the readable offsets at the time `size` was counted."""
+        """The offset up to which the partition was readable when `size` was last computed."""
         self.size = 0
         self.start: tuple[LogSegment, int] | None = None
         """The segment and file position of the fetch offset, once they are known."""

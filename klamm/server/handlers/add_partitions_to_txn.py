@@ -76,7 +76,7 @@ def _partitions(topics: Sequence[AddPartitionsToTxnTopic]) -> Work[frozenset[Top
 
 
 def _add(broker: Broker, transaction: Transaction, client_version: int) -> Work[Codes | Reply[Codes]]:
-    """Add or verify a transaction's partitions. If any of them does not exist, nothing is attempted."""
+    """Add or verify a transaction's partitions. If any of them does not exist, none is added or verified."""
     partitions = yield from _partitions(transaction.topics)
     topics, missing, pace = broker.metadata.image.topics.by_name, set(), Pace(256)
     for name, index in partitions:

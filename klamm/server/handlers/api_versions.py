@@ -45,7 +45,10 @@ def read_small(frame: memoryview, body_at: int, version: int) -> tuple[None, byt
 
 
 def handle_small(broker: Broker, context: RequestContext, small: tuple[None, bytes]) -> bytes:
-    """Return the encoded response, cached by the request's bytes. Raises KafkaError or ProtocolError."""
+    """Return the encoded ApiVersions response, using a cache that is keyed by the request's bytes.
+
+    Raises KafkaError or ProtocolError.
+    """
     body = small[1]
     if broker.version_limits is not None:
         return handle(broker, context, ApiVersionsRequest.decode(body, context.api_version)).encode(context.api_version)

@@ -43,7 +43,7 @@ _NO_TYPE = 0
 
 _RESOURCES_PER_STEP: Final = 64
 _KEYS_MAX: Final = 1024
-"""The maximum number of keys that a resource can request and still have its encoded result cached."""
+"""The maximum number of requested config keys for which a resource's encoded result is still cached."""
 _DESCRIBED = frozenset((*KINDS, BROKER_LOGGER_RESOURCE))
 
 

@@ -78,7 +78,7 @@ def handle(
 
 
 def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
-    """Return a response that fails the whole request with `code`."""
+    """Return a response that fails the whole request with the error `code`."""
     topics = [] if by_id else request.topics
     return FetchResponse(
         error_code=code,
@@ -114,7 +114,7 @@ class _ConsumerFetch:
         self._poll = context.long_poll if request.min_bytes <= 1 else None
 
     def begin(self) -> None:
-        """Forget the last read, to read the partitions from the start."""
+        """Reset the state of the previous read, so that all partitions can be read again."""
         self._size, self._has_idle = 0, False
 
     def read(self, wants: Iterable[CachedPartition], may_wait: bool = False) -> bool:
@@ -124,8 +124,8 @@ class _ConsumerFetch:
         accumulates over calls until `begin` resets it.
 
         The loop is optimized for unchanged partitions, of which there can be thousands. If `may_wait` is true, these
-        partitions get the `_IDLE` placeholder, which `response` fills in. `response` must then be called before
-        yielding to the event loop, or not at all.
+        partitions get the `_IDLE` placeholder, which the method `response` later replaces with a real entry. The caller
+        must then either call `response` before it yields to the event loop, or discard the results.
         """
         replicas, is_committed, incremental = (
             self._broker.replicas,
@@ -206,9 +206,10 @@ class _ConsumerFetch:
         return (missing if code in _NOT_THERE else unreadable)(cached.index, code)
 
     def _code(self, cached: CachedPartition, code: int) -> int:
-        """Return the error code for a partition, refining UNKNOWN_TOPIC_ID if the session knew the topic id.
+        """Return the error code for a partition, replacing UNKNOWN_TOPIC_ID with a more specific code if possible.
 
-        Such a topic was either recreated (INCONSISTENT_TOPIC_ID) or deleted (UNKNOWN_TOPIC_OR_PARTITION).
+        If the session has seen the topic id before, the topic was either recreated (INCONSISTENT_TOPIC_ID) or deleted
+        (UNKNOWN_TOPIC_OR_PARTITION).
         """
         if code != errors.UNKNOWN_TOPIC_ID or cached.name is None:
             return code
@@ -277,7 +278,7 @@ class _ConsumerFetch:
         """Start waiting, and call `done` once min(`min_bytes`, `max_bytes`) are available or `max_wait_ms` has passed.
 
         Set `has_moved` if records have arrived since the partitions were read. Returns False if there is no need to
-        wait. The bytes already read may then still be below the minimum, because a read ends at a batch boundary.
+        wait. That can happen even if fewer than `min_bytes` were read, because a read stops at a batch boundary.
         """
         if not self.may_wait():
             return False

@@ -80,7 +80,10 @@ def _replica(broker: Broker, request: ListOffsetsRequest, topic: str, index: int
 
 
 def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
-    """Return the latest offset. For consumers it depends on the isolation level; others get the log end offset."""
+    """Return the latest offset that the client may see.
+
+    For a consumer, this depends on the isolation level. Other clients, such as followers, get the log end offset.
+    """
     if request.replica_id != _CONSUMER:
         return partition.log.log_end_offset
     return partition.visible_end(request.isolation_level)
@@ -118,5 +121,5 @@ def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_leni
 
 
 def _not_available(version: int) -> KafkaError:
-    """Return the error for a new leader whose high watermark has not caught up yet (KIP-207)."""
+    """Return the error that a new leader sends while its high watermark has not caught up yet (KIP-207)."""
     return KafkaError(errors.OFFSET_NOT_AVAILABLE if version >= 5 else errors.LEADER_NOT_AVAILABLE)

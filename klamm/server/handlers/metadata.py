@@ -185,7 +185,7 @@ def _describe(topic: TopicImage, cluster: ClusterImage, version: int, listener: 
 def _encode_partitions(topic: TopicImage, cluster: ClusterImage, version: int, listener: str) -> Work[list[Any]]:
     """Return each partition's encoded bytes, in index order.
 
-    Many partitions of a topic differ only in their index, so the rest is encoded once and reused.
+    Many partitions of a topic differ only in their index, so their other fields are encoded once and reused.
     """
     encoded: list[Any] = []
     known: dict[object, tuple[bytes, bytes]] = {}

@@ -39,7 +39,10 @@ def handle(
 
 
 def _identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
-    """Fill in each topic's name and id. Return False if the request is large or has a partition that does not exist."""
+    """Fill in the missing name or id of each topic in the request.
+
+    Return False if the request is large, or if it names a partition that does not exist.
+    """
     budget = _PARTITIONS_AT_ONCE
     for requested in request.topics:
         topic = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
@@ -93,7 +96,7 @@ def commit_existing(
 
 
 def _failed(requested: RequestedTopic, topic: TopicImage | None, unknown_code: int) -> Work[ResponseTopic]:
-    """Return error entries for the requested partitions of one topic that do not exist."""
+    """Return an error entry for each partition in `requested` that does not exist."""
     known = () if topic is None else topic.partitions
     code = unknown_code if topic is None else errors.UNKNOWN_TOPIC_OR_PARTITION
     partitions = []
@@ -110,9 +113,10 @@ def _failed(requested: RequestedTopic, topic: TopicImage | None, unknown_code: i
 
 
 def _merged(response: OffsetCommitResponse, refused: list[ResponseTopic]) -> OffsetCommitResponse:
-    """Merge the rejected partitions into the response, listing each topic once and rejected ones first.
+    """Merge the rejected partitions into the response. Each topic is listed once, and rejected entries come first.
 
-    If nothing was rejected, repeated topics stay separate, as in Kafka.
+    If nothing was rejected, the response is returned unchanged, so a repeated topic keeps its separate entries, as in
+    Kafka.
     """
     if not refused:
         return response

@@ -77,7 +77,10 @@ def _find_ids(topics: TopicsImage, group: RequestedGroup) -> Work[None]:
 
 
 def _find_names(topics: TopicsImage, group: RequestedGroup) -> Work[list[Topic]]:
-    """Fill in topic names from ids for the coordinator. Unknown ids are removed and returned as error entries."""
+    """Fill in the name of each topic that the request identifies by id, because the coordinator needs the names.
+
+    Topics with an unknown id are removed from the request, and returned as error entries.
+    """
     known, unknown = [], []
     for part in in_parts(group.topics or (), TOPICS_PER_STEP):
         for topic in part:
@@ -104,7 +107,10 @@ def _unknown(topic: RequestedTopic) -> Work[Topic]:
 
 
 def _add_ids(topics: TopicsImage, group: Group) -> None:
-    """Fill in topic ids in a response with all of a group's offsets. Deleted topics have no id and are left out."""
+    """Fill in the topic ids in a response that lists all of a group's offsets.
+
+    Deleted topics are left out, because they have no id.
+    """
     existing = []
     for topic in group.topics:
         known = topics.by_name.get(topic.name)

@@ -1,4 +1,4 @@
-"""OffsetForLeaderEpoch v2-4 (KIP-320): return a leader epoch's end offset, with which consumers detect truncation."""
+"""OffsetForLeaderEpoch v2-4 (KIP-320): return a leader epoch's end offset, so that consumers can detect truncation."""
 
 from __future__ import annotations
 

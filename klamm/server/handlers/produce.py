@@ -11,8 +11,9 @@
 
 A request with acks=0 gets no response. If it fails, the connection is closed so that the client notices.
 
-There are three paths. Native code serves most requests before they get here (`network/produce_shortcut.py`).
-`read_small` and `handle_small` serve single-topic requests without building message objects. `handle` serves the rest.
+A request takes one of three code paths. Native code serves most requests before they reach this module
+(`network/produce_shortcut.py`). `read_small` and `handle_small` serve single-topic requests without building message
+objects. `handle` serves all other requests.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ def _in_steps(
 ) -> Work[ProduceResponse | Reply[Message | None] | None]:
     version, acks = context.api_version, request.acks
     by_topic: dict[tuple[str, bytes], dict[int, Requested]] = {}
-    """The partitions by topic, without duplicates. If a partition is listed twice, its last records win."""
+    """The partitions by topic, without duplicates. If a partition is listed twice, only its last entry is used."""
     attributes = set()
     producers: set[tuple[int, int]] = set()
     """The (id, epoch) of the producers of transactional batches."""
@@ -128,7 +129,10 @@ def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: 
 
 
 def _operation(version: int) -> TransactionOperation:
-    """Return what the leader must ask the transaction coordinator to do before it appends the first batch."""
+    """Return whether the transaction coordinator must add the partition to the transaction, or only verify it.
+
+    The leader asks the coordinator for this operation before it appends the transaction's first batch.
+    """
     if version >= _ADDS_SINCE:
         return TransactionOperation.ADD
     return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
@@ -181,9 +185,9 @@ def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
 
 
 def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a request in a flexible version.
+    """Parse a small Produce request that uses a flexible version.
 
-    Return None if any length takes more than one byte. Only the lengths of record batches may be longer.
+    Return None if a compact length takes more than one byte, unless it is the length of the record batches.
     """
     transactional, acks, timeout_ms, topics, name_size = _HEAD(frame, body_at)
     has_id = version >= _IDS_SINCE
@@ -239,7 +243,10 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
 def handle_small(
     broker: Broker, context: RequestContext, small: Small
 ) -> ProduceResponse | bytes | Reply[Message | None] | None:
-    """Serve a request from `read_small`. The response is the same as from `handle`, but usually already encoded."""
+    """Serve a request that `read_small` has parsed.
+
+    The response is the same as from `handle`, but it is usually returned as encoded bytes.
+    """
     topic, encoded, acks, _, batches = small
     version, now_ms = context.api_version, broker.kafka_clock.time_ms()
     find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
@@ -296,7 +303,10 @@ def _append(
     now_ms: int,
     transaction: tuple[str, TransactionOperation] | None,
 ) -> tuple[Partition | None, Outcome]:
-    """Append one partition's batches. `transaction` is the transactional id and the operation for its coordinator."""
+    """Append one partition's batches.
+
+    `transaction` is the transactional id and the operation to request from its coordinator, or None.
+    """
     partition = None
     try:
         replicas = broker.replicas
@@ -325,7 +335,10 @@ def _without_frames(error: KafkaError) -> KafkaError:
 def _settle(
     result: Result, partition: Partition | None, outcome: Outcome, acks: int
 ) -> tuple[Partition, Appended | Reply[Appended]] | None:
-    """Fill in a partition's result. Return what the response must wait for, or None."""
+    """Fill in a partition's `result` from the outcome of its append.
+
+    Return the partition and the append if the response must wait for the write or for replication, and otherwise None.
+    """
     if isinstance(outcome, KafkaError):
         refuse(result, outcome, partition)
         return None
@@ -337,7 +350,10 @@ def _settle(
 
 
 def _pending(broker: Broker, context: RequestContext, acks: int, topics: list[Topic]) -> PendingProduce:
-    """Create the waiter for a delayed response. `topics` must hold all results by the time it completes."""
+    """Create the `PendingProduce` that sends a delayed response.
+
+    The response is built from `topics`, so the caller must have added all results to `topics` before the wait ends.
+    """
     return PendingProduce(acks, lambda: _respond(acks, topics, broker, context), broker.replicas.read_done)
 
 
@@ -369,7 +385,7 @@ def _respond(acks: int, topics: list[Topic], broker: Broker, context: RequestCon
 
 
 def _name_leaders(response: ProduceResponse, broker: Broker, context: RequestContext) -> None:
-    """Name the current leaders of partitions that this broker does not lead (KIP-951)."""
+    """Add the current leader to the response for each partition that this broker does not lead (KIP-951)."""
     nodes: dict[int, ProduceResponse.NodeEndpoint] = {}
     for topic in response.responses:
         for result in topic.partition_responses:

@@ -24,7 +24,7 @@ _ENDPOINTS_SINCE: Final = {
 }
 """For each API, the first version in which klamm includes the leader's address in the response (KIP-853).
 
-Fetch gets the address from v17, although the field already exists in v16.
+A Fetch response has the address from v17, although the field already exists in v16.
 """
 
 

@@ -125,7 +125,7 @@ def _response(
 
 
 def _new(session: ShareSession) -> list[PartitionId]:
-    """Return the partitions that no response in this session has included yet, and mark them as included."""
+    """Return the session's partitions that have not appeared in any response yet, and mark them as sent."""
     new = [key for key, is_new in session.partitions.items() if is_new]
     session.partitions.update(dict.fromkeys(new, False))
     return new

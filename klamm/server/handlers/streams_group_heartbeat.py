@@ -1,7 +1,7 @@
 """StreamsGroupHeartbeat v0-1 (KIP-1071): join, stay in or leave a streams group.
 
-The broker creates the application's missing internal topics. Until they exist, the response lists them. v1 can ask the
-client for a topology description (KIP-1331).
+The broker creates the application's missing internal topics, and the response lists these topics until they exist. v1
+can ask the client for a topology description (KIP-1331).
 """
 
 from __future__ import annotations
@@ -35,7 +35,11 @@ def handle(
 
 
 def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> None:
-    """Raise KafkaError if the topology uses an internal or invalid topic, or one that the client may not describe."""
+    """Check the topics in the request's topology.
+
+    Raises KafkaError if a topic is internal or has an invalid name, or if the client lacks the Describe permission on
+    it.
+    """
     if request.topology is None:
         return
     names: dict[str, None] = {}
@@ -55,7 +59,10 @@ def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroup
 
 
 def _create_missing(broker: Broker, context: RequestContext, result: StreamsResult) -> StreamsGroupHeartbeatResponse:
-    """Start creating the missing internal topics. If that is denied or has failed, add the reason to the status."""
+    """Start creating the application's missing internal topics.
+
+    If the creation is not authorized or has failed before, add the reason to the response's status.
+    """
     response, names = result.response, [topic.name for topic in result.missing]
     if not names:
         return response

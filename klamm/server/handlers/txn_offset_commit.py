@@ -55,7 +55,10 @@ def handle(broker: Broker, context: RequestContext, request: TxnOffsetCommitRequ
 
 
 def _verify(broker: Broker, version: int, request: TxnOffsetCommitRequest) -> Work[int]:
-    """Verify or add the group's `__consumer_offsets` partition in the transaction. Return an error code."""
+    """Add the group's `__consumer_offsets` partition to the transaction, or verify that it has been added.
+
+    Return an error code.
+    """
     if not request.group_id:
         return errors.INVALID_GROUP_ID
     try:

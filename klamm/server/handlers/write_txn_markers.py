@@ -2,8 +2,8 @@
 
 v2 adds the transaction version, which determines how the producer epoch is checked (KIP-1228).
 
-A partition's result is sent when all in-sync replicas have the marker. In `__consumer_offsets`, the marker commits or
-drops the transaction's pending offsets, so the group coordinator appends it.
+A partition's result is sent when all in-sync replicas have the marker. A marker for `__consumer_offsets` is appended by
+the group coordinator, because it commits or drops the transaction's pending offsets.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
 """Warns about clients that look up this node's advertised address but never connect to it.
 
-The likely cause is a mapped port, or a host name that the client cannot resolve. Such a client repeats the lookup,
-sometimes on a new connection each time, whereas a working client goes on to other APIs.
+The likely cause is a mapped port, or a host name that the client cannot resolve. Such a client repeats the lookup
+(Metadata or FindCoordinator), sometimes on a new connection each time, whereas a working client goes on to other APIs.
 
 Health checks do not trigger the warning, because they ask less often, ask for all topics, or skip ApiVersions. A client
-that gives up after one lookup, as Python clients do, cannot be told from a health check.
+that gives up after one lookup, as Python clients do, looks like a health check and causes no warning either.
 
-Clients also repeat lookups while one of their partition leaders is down. So lookups do not count while a broker is
-fenced. In a cluster with several brokers, the lookups must also continue for longer than the controller takes to fence
-a broker.
+Lookups do not count while a broker is fenced, because clients also repeat lookups while one of their partition leaders
+is down. For the same reason, in a cluster with several brokers, the lookups must continue for longer than the
+controller takes to fence a broker.
 """
 
 from __future__ import annotations
@@ -42,18 +42,24 @@ LOOKUPS: Final = frozenset(
 """The APIs that clients use before they know the advertised address, or without needing it."""
 
 _FOR_USE: Final = 8
-"""The score for a lookup of specific topics or a coordinator, which a client does only in order to connect."""
+"""The points that a client scores towards the warning when it looks up specific topics or a coordinator.
+
+The score is high, because a client makes such a lookup only in order to connect.
+"""
 _FOR_BROKERS: Final = 1
-"""The score for a lookup of only the brokers. It is low, because simple health checks do such lookups too."""
+"""The points that a client scores towards the warning when it looks up only the brokers.
+
+The score is low, because simple health checks make such lookups too.
+"""
 _POINTS: Final = 50
 _DURATION_MS: Final = 5000
 _WINDOW_MS: Final = 15000
-"""The time window in which a client's lookups must score `_POINTS` to trigger the warning.
+"""The time window in which a client's repeated address lookups must add up to `_POINTS` to trigger the warning.
 
 The lookups must also span at least `_DURATION_MS`.
 """
 _HOSTS_MAX: Final = 1000
-"""The number of hosts whose clients must have connected before the advertised address is assumed to be right."""
+"""The number of client hosts that must have connected before the advertised address is assumed to be right."""
 _CLIENTS_MAX: Final = 1000
 
 
@@ -63,7 +69,7 @@ class AddressHint:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._connected: set[str] = set()
-        """The hosts from which a client has sent more than lookups."""
+        """The hosts from which a client has sent a request other than an address lookup."""
         self._lookups: dict[tuple[str, str | None], tuple[int, float]] = {}
         """Each client's score and the time of its first lookup, by (host, client id)."""
         self._logged: set[str] = set()
@@ -92,7 +98,10 @@ class AddressHint:
             self._log(context)
 
     def _is_due(self, context: RequestContext, points: int) -> bool:
-        """Count a lookup. Return whether the client has now looked up the address often enough and for long enough."""
+        """Add a lookup's `points` to the client's score, and return whether the warning is now due.
+
+        It is due once the client has looked up the address often enough and for long enough.
+        """
         if context.client_host in self._connected or len(self._connected) >= _HOSTS_MAX:
             return False
         brokers = self._broker.metadata.image.cluster.brokers

@@ -18,16 +18,16 @@ from klamm.server.security.permissions import Operation, ResourceType
 from klamm.tuples import NamedTuple
 
 SMALL_FRAME_BYTES: Final = 16384
-"""The maximum size of a request that is decoded at once. Larger requests yield to the event loop in between."""
+"""The maximum size of a request that is decoded in one step. Decoding a larger request yields to the event loop."""
 
 
 class Responder(Enum):
     """Who responds to a request."""
 
     NODE = auto()
-    """The node that receives it."""
+    """The node that receives the request responds to it."""
     CONTROLLER = auto()
-    """The active controller: brokers forward the request to it."""
+    """The active controller responds. Brokers forward the request to it."""
     QUORUM = auto()
     """Any replica of the metadata log responds, and may redirect the sender to the quorum leader."""
 
@@ -62,7 +62,7 @@ class ApiRow(NamedTuple):
     has_short_responses: bool = False
     """Whether responses are no larger than their requests, apart from records."""
     on_controller: ApiRow | None = None
-    """The row to use on controller listeners, if it differs."""
+    """The table row to use for this API on controller listeners, or None if this row applies there too."""
 
 
 _NODE, _CONTROLLER, _QUORUM = Responder

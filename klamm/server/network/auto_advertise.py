@@ -1,6 +1,6 @@
 """Advertises to each client the address at which it reached a listener that is bound to all interfaces.
 
-Such a listener has no single address that works for all clients.
+This is needed because such a listener has no single address that works for all clients.
 
 Container port mappings are an exception. A client on the container's host appears to connect to an address that often
 exists only inside the container. That client really reaches the mapped port at localhost, so it gets the registered
@@ -26,7 +26,11 @@ _NO_GATEWAY: Final = "0.0.0.0"
 
 
 class ReachedAddresses:
-    """Works out the address to advertise on each connection. `mapped_from` is the result of `port_mapping_sources`."""
+    """Works out the address to advertise on each connection.
+
+    `mapped_from` holds the addresses from which connections through a container's port mapping appear to come (see
+    `port_mapping_sources`).
+    """
 
     def __init__(self, node_id: int, mapped_from: frozenset[str] | None = None) -> None:
         self._node_id, self._mapped_from = node_id, mapped_from
@@ -49,7 +53,7 @@ class ReachedAddresses:
 
 
 def _scope(address: tuple[Any, ...]) -> str:
-    """Return the zone of a link-local IPv6 address, such as `%eth0`. Clients cannot connect without it."""
+    """Return the zone suffix of a link-local IPv6 address, such as `%eth0`, which clients need in order to connect."""
     scope_id = address[3] if len(address) > 3 else 0
     try:
         return f"%{socket.if_indextoname(scope_id)}" if scope_id else ""

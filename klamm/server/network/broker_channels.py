@@ -62,7 +62,7 @@ class BrokerChannel:
         self._request_timeout_ms, self._is_negotiating = request_timeout_ms, is_negotiating
         self._channel: Channel | None = None
         self._pending_here: dict[Reply[Message], None] = {}
-        """The requests that the broker in this process has not responded to yet."""
+        """The pending requests that were passed directly to the broker in this process, instead of over a socket."""
         self._is_closed = False
         brokers.channels.on_restart[self] = self._restarted
 
@@ -112,7 +112,10 @@ class BrokerChannel:
             reply.resolve(KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed"))
 
     def _restarted(self, broker_id: int) -> None:
-        """Close the connection if `broker_id`, which has restarted, is this channel's broker. Pending requests fail."""
+        """Handle the restart of broker `broker_id`.
+
+        If this channel leads to that broker, the connection is closed and its pending requests fail.
+        """
         if broker_id == self._broker_id and self._channel is not None:
             channel, self._channel = self._channel, None
             channel.close()
@@ -121,8 +124,8 @@ class BrokerChannel:
 class RestartedBrokers(Service):
     """Closes the connections to brokers that have restarted.
 
-    A broker that lost power never closed its connections, and unanswered requests on them would block later ones until
-    they time out.
+    This is needed because a broker that lost power never closed its connections. Unanswered requests on such a
+    connection would block later requests until they time out.
     """
 
     def __init__(self, channels: Channels) -> None:

@@ -43,7 +43,7 @@ Response = Message | bytes | None
 
 
 class RequestCall:
-    """Takes one request through all steps.
+    """Takes one request through all processing steps, from decoding to the encoded response.
 
     `is_forwarded` means that a broker has forwarded the request to this controller. In that case NOT_CONTROLLER is
     raised instead of being sent as a response, so that the broker retries with another controller.
@@ -93,14 +93,18 @@ class RequestCall:
         self._observers = policies.observers and [each for each in policies.observers if each.wants(self.context)]
         if self._observers:
             self.began_ms = self.handled_ms = broker.clock.monotonic_ms()
-            """When the request arrived and when its handler finished, for observers."""
+            """The times at which the request arrived and its handler finished.
+
+            Request observers, such as metrics, read them.
+            """
             for observer in self._observers:
                 observer.began(self)
 
     def serve(self, handling: HandlerResult) -> Work[Encoded]:
-        """Complete a request and return the chunks to send. `handling` comes from `handle` or directly from a handler.
+        """Complete a request, and return the chunks of the response to send.
 
-        Raises ProtocolError if the connection must be closed.
+        `handling` is the handler's result, which comes from `handle` or directly from a handler. Raises ProtocolError
+        if the connection must be closed.
         """
         try:
             chunks = yield from self.encode((yield from self.respond(handling)))
@@ -223,9 +227,9 @@ class RequestCall:
         return self.connection is None or self.connection.is_open
 
     def _forward(self, frame: bytes) -> Work[Response]:
-        """Forward the request and return the response.
+        """Forward the request to the controller, and return the response.
 
-        The controller does authorization and mutation quota accounting.
+        The controller, not this broker, authorizes the request and charges it to the controller mutation quota.
         """
         from klamm.server.network.forwarding import forward_frame
 
@@ -291,7 +295,7 @@ class RequestCall:
 
 
 def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BROKER, body_at: int = 0) -> KnownHeader:
-    """Count a request that does not come from a connection, and return a header for it."""
+    """Add a request that does not come from a connection to the request counts, and return a header for it."""
     route = find_route(context.api_key, kind)
     assert route is not None
     count = broker.request_counts.of(context.api_key, context.api_version, context.client_id)
@@ -300,7 +304,10 @@ def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BRO
 
 
 def serve_own(broker: Broker, client_id: str, request: Message, version: int | None = None) -> Work[Message]:
-    """Serve a request from this broker to itself, by default in the newest version. No policies apply."""
+    """Serve a request that this broker sends to itself, by default in the newest version.
+
+    ACLs, quotas and fault rules do not apply to it.
+    """
     api = apis.APIS[request.__schema__.key]
     context = RequestContext(api.key, api.high if version is None else version, client_id, "", "", connection_id=-1)
     header = counted_header(broker, context)
@@ -313,9 +320,9 @@ def serve_on_controller(
 ) -> Message | Reply[Message]:
     """Serve a request from this node to its own active controller, using the controller listener's handler.
 
-    The caller has already applied the policies and counted the request. Set `is_forwarded` if a remote controller would
-    get the request in an Envelope. Raises KafkaError (NOT_CONTROLLER) if this controller is not active, so that the
-    caller tries another controller.
+    The caller must already have counted the request, and applied ACLs, quotas and fault rules. Set `is_forwarded` if a
+    remote controller would get the request in an Envelope. Raises KafkaError (NOT_CONTROLLER) if this controller is not
+    active, so that the caller tries another controller.
     """
     route = find_route(request.__schema__.key, apis.CONTROLLER)
     if route is None:

@@ -2,11 +2,12 @@
 
 Ordering: as in Kafka, a request is served only after all earlier requests on its connection have their responses, even
 if they are long polls. A request therefore sees the effects of earlier requests, and never reports older state than
-they did. The exception is that Produce does not wait for an earlier Produce, to keep pipelining fast. With
-`klamm.lenient`, a long poll ends when the next request arrives.
+they did. The exception is that Produce does not wait for an earlier Produce, to keep pipelining fast. If
+`klamm.lenient` is on, a long poll ends when the next request arrives.
 
-I/O: all connections of a listener read into one scratch buffer. All responses to one read event go out in one write.
-The rest of a long pipeline is served in later event loop iterations.
+I/O: all connections of a listener read into one scratch buffer. The responses to all requests from one socket read (a
+"read event") go out in one write. If a client pipelines many requests, serving them is spread over several event loop
+iterations.
 
 Backpressure: reading pauses while the peer is not reading responses, too many requests are pending, the client is
 throttled, or the node is short of memory.
@@ -43,9 +44,9 @@ MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
 """Bit flags for the reasons why reading is paused."""
 _SHORT_READ_BYTES: Final = 8192
-"""The native Produce path serves a read of up to this many bytes without checking the time budget.
+"""The maximum size of a socket read that the native Produce path serves without checking the event loop's time budget.
 
-Serving this many bytes takes well under a millisecond.
+No check is needed, because serving this many bytes takes well under a millisecond.
 """
 _PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
@@ -81,7 +82,10 @@ class ConnectionHooks(Protocol):
         ...
 
     def read_done(self) -> None:
-        """Called after a read event's responses are written, to wake the requests that wait for appended records."""
+        """Wake the requests that wait for newly appended records.
+
+        This is called after the responses to all requests from one socket read have been written.
+        """
         ...
 
     def fault(self, connection: Connection, error: Exception) -> None:
@@ -90,7 +94,7 @@ class ConnectionHooks(Protocol):
 
 
 class _Slot:
-    """A pending request's position in the response queue. `api_key` is -1 for a placeholder."""
+    """A pending request's entry in the response queue. `api_key` is -1 for a placeholder that has no request."""
 
     __slots__ = ("api_key", "held_bytes", "response")
 
@@ -132,7 +136,10 @@ class Connection(Stream):
         self.active_s = self._now()
         """When the peer last sent data, or a delayed response last completed."""
         self.moved_ms = 0.0
-        """The time at which `has_moved` last returned true. The listener sets this attribute and `is_counted`."""
+        """The time at which the listener last saw traffic on this connection, according to `has_moved`.
+
+        The listener sets this attribute and `is_counted`.
+        """
         self.is_counted = False
         self._seen = (0.0, 0)
         self.known_headers: dict[int, KnownHeader] = {}
@@ -141,9 +148,9 @@ class Connection(Stream):
         """The version and first bytes of the ApiVersions request, which names the client's software (KIP-511)."""
         self.long_poll: LongPoll | None = None
         self.shortcut: ProduceShortcut | None = None
-        """The native fast path for Produce requests, set by the dispatcher.
+        """The native fast path for Produce requests, which the dispatcher sets up.
 
-        It gets the first chance to serve each read event, unless a request is pending.
+        Received bytes are offered to it before they are parsed in Python, unless a request is pending.
         """
         self._muted_until_ms = 0.0
         self._scratch = hooks.scratch
@@ -238,7 +245,7 @@ class Connection(Stream):
 
     @property
     def was_closed_by_node(self) -> bool:
-        """Whether this node has closed the connection although the client had not, so that the client may reconnect."""
+        """Whether this node closed the connection while the client still had it open. Such a client may reconnect."""
         return self._is_ended and not self.has_eof
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -260,8 +267,8 @@ class Connection(Stream):
     def _unserved(self) -> deque[RecordBytes]:
         """Return the unserved Produce requests that a TLS client sent before it closed the connection.
 
-        A plaintext transport delivers all requests before it closes. With TLS, some may still be buffered in the TLS
-        object.
+        This is needed only with TLS, where requests may still be buffered in the TLS object. A plaintext transport
+        delivers all requests before it closes.
         """
         frames = list(self._postponed)
         tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
@@ -331,8 +338,8 @@ class Connection(Stream):
     def ignore(self) -> None:
         """Stop serving requests, because the connection is about to be closed.
 
-        uvloop starts reading even if `connection_made` pauses it. So this queues a slot that never completes, and all
-        requests wait behind it.
+        Pausing is not enough, because uvloop starts reading even if `connection_made` pauses it. So this queues a
+        placeholder response that never completes, and all requests wait behind it.
         """
         self._slots.append(_Slot(-1, 0))
         self._pending_count += 1
@@ -340,7 +347,7 @@ class Connection(Stream):
     # --- moving to another node in this process, during a restore
 
     def suspend(self) -> None:
-        """Read no further requests until `proceed`, and end a long poll."""
+        """Stop reading requests until `proceed` is called, and end a pending long poll."""
         self.pause(_SUSPENDED)
         if self.long_poll is not None and self._pending_count:
             self.long_poll.follow()
@@ -413,8 +420,8 @@ class Connection(Stream):
     def _end_long_poll(self) -> None:
         """End a pending long poll if the client has sent another request or EOF.
 
-        A new fetch does not end a pending fetch, because a client that keeps two fetches in flight would then
-        busy-poll.
+        A pending fetch is not ended if the new request is another fetch, because a client that keeps two fetches in
+        flight would then busy-poll.
         """
         if self.long_poll is not None and self._pending_count:
             if self._postponed:
@@ -524,7 +531,10 @@ class Connection(Stream):
         return len(self._slots) >= MAX_IN_FLIGHT or self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES
 
     def _hold(self, size: int, missing: int = 0) -> None:
-        """Charge `size` bytes of an incomplete frame to the node's request memory, and pause if that is exhausted."""
+        """Charge `size` bytes of an incomplete frame to the node's request memory.
+
+        Reading is paused if that memory is exhausted.
+        """
         self._held_bytes = size
         if not self._hooks.memory.hold(self, size, missing):
             self.pause(_MEMORY)

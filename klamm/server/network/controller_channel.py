@@ -25,7 +25,7 @@ _RETRY_MS: Final = 50.0
 _RETRIED: Final = frozenset(
     {errors.NOT_CONTROLLER, errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT, errors.BROKER_NOT_AVAILABLE}
 )
-"""Errors that are retried, because they concern the connection or controller and not the request."""
+"""The errors after which a request is retried, because they concern the connection or controller, not the request."""
 
 
 class ControllerClient(Protocol):
@@ -37,9 +37,10 @@ class ControllerClient(Protocol):
 
 
 class ControllerChannel:
-    """The `ControllerClient` of a node. `timeout_ms` is the default for requests, retries included.
+    """Sends a node's requests to the active controller. It implements `ControllerClient`.
 
-    `serve_here(request, version)` serves a request while this node is the active controller.
+    `timeout_ms` is the default timeout of a request, including its retries. The callback `serve_here(request, version)`
+    serves a request while this node is the active controller.
     """
 
     def __init__(
@@ -64,7 +65,10 @@ class ControllerChannel:
         metadata.on_leader(self._leader_changed)
 
     def send(self, request: Message, *, timeout_ms: float | None = None, version: int | None = None) -> Reply[Message]:
-        """Send a request to the active controller. Pass `version` if it cannot be expressed in the newest version."""
+        """Send a request to the active controller.
+
+        Pass `version` if the request cannot be expressed in the newest version of its API.
+        """
         return self.call(lambda: self._serve_here(request, version), request, timeout_ms, version)
 
     def call(
@@ -110,7 +114,10 @@ class ControllerChannel:
 
     @property
     def versions(self) -> Mapping[int, tuple[int, int]] | None:
-        """The active controller's version ranges by API key, or None if they are unknown or it is in this process."""
+        """The active controller's version ranges by API key.
+
+        This is None if the ranges are unknown, or if the active controller is in this process.
+        """
         return None if self._channel is None or self._metadata.is_active else self._channel.versions
 
     def on_response(self, pending: _PendingRequest) -> None:

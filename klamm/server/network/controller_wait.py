@@ -1,10 +1,10 @@
 """Lets a response wait briefly for the controller, for example to auto-create a topic or allocate producer ids.
 
 Kafka does not wait: it responds with a retriable error. But a healthy controller is usually faster than the client's
-retry, so waiting lets the first response succeed. Requests from Kafka clients wait only with `klamm.lenient`.
+retry, so waiting lets the first response succeed. Requests from Kafka clients wait only if `klamm.lenient` is on.
 
-A wait also delays later responses on the same connection, so it has a timeout. After a timeout, responses stop waiting
-until the controller responds again.
+The wait has a timeout, because it also delays later responses on the same connection. After a timeout, no response
+waits until the controller has responded again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ It is long enough for a busy machine, on which some clients would otherwise run 
 
 
 class _Waiting:
-    """A delayed response, and the names of the things that it is still waiting for."""
+    """A delayed response, and the names of what it is still waiting for, such as topics to be created."""
 
     __slots__ = ("missing", "reply", "respond", "timer")
 
@@ -49,7 +49,7 @@ class _Waiting:
 
 
 class ControllerWait:
-    """The responses that wait for one kind of request to the controller."""
+    """Tracks the client responses that are delayed until the controller has answered, such as for a topic creation."""
 
     def __init__(self, controller: ControllerChannel) -> None:
         self._controller = controller
@@ -57,7 +57,7 @@ class ControllerWait:
         self._is_unavailable = False
 
     def respond(self, missing: Iterable[str], respond: Callable[[], R]) -> R | Reply[R]:
-        """Call `respond()` once all names in `missing` are settled, or after `WAIT_MS`.
+        """Call `respond()` once `settle` has been called for all names in `missing`, or after `WAIT_MS`.
 
         Return the result of `respond()` if there is no need to wait, and otherwise a Reply for that result.
         """
@@ -69,7 +69,7 @@ class ControllerWait:
         return waiting.reply
 
     def settle(self, is_settled: Callable[[str], bool]) -> None:
-        """Stop waiting for the names for which `is_settled` is true, because they were created or rejected.
+        """Stop waiting for each name for which `is_settled` returns true, such as a topic that was created or rejected.
 
         Responses that have nothing left to wait for are sent.
         """

@@ -1,4 +1,7 @@
-"""Dispatches a listener's requests to their handlers, by a fast path if possible and through a `RequestCall` if not."""
+"""Dispatches a listener's requests to their handlers.
+
+A request takes a fast path if possible, and otherwise goes through all the steps of a `RequestCall`.
+"""
 
 from __future__ import annotations
 
@@ -42,9 +45,10 @@ class AcksZeroError(ProtocolError):
 class Dispatcher:
     """Serves the requests of one listener with one broker's handlers.
 
-    `kind` is `apis.BROKER` or `apis.CONTROLLER`. `steps` is the scope for unfinished requests, which the node closes at
-    shutdown. `reached` is None if clients get the registered addresses. `hint`, if given, warns about clients that
-    cannot reach the advertised address.
+    - `kind` is the listener type, `apis.BROKER` or `apis.CONTROLLER`.
+    - `steps` runs the requests that take several steps. The node closes it at shutdown.
+    - `reached` works out the address to advertise to each client. If it is None, clients get the registered addresses.
+    - `hint`, if given, warns about clients that cannot reach the advertised address.
     """
 
     def __init__(
@@ -63,7 +67,10 @@ class Dispatcher:
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
         self._produces: dict[int, Reply[None]] = {}
-        """For each connection id, its latest multi-step Produce request that has not taken effect yet."""
+        """The latest Produce request of each connection that takes several steps and has not taken effect yet.
+
+        The key is the connection id.
+        """
 
     def connected(self, connection: Connection) -> bool:
         """Return whether to accept a new connection."""
@@ -85,10 +92,10 @@ class Dispatcher:
             self._broker.shares.disconnected(self.listener_name, connection.id)
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
-        """Serve one request. Raises ProtocolError if the connection must be closed, as Kafka would close it.
+        """Serve one request. Raises ProtocolError in the cases where Kafka would close the connection.
 
-        This is the fast path, for small requests to which no policy applies. Any other request is handed to a
-        `RequestCall` before it has had any effect.
+        This is the fast path, for small requests that no policy, such as a quota or a fault rule, applies to. Any other
+        request is handed to a `RequestCall` before it has had any effect.
         """
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
@@ -132,7 +139,7 @@ class Dispatcher:
     def _encoded(
         self, header: KnownHeader, correlation_id: int, request: Message | None, result: HandlerResult
     ) -> Encoded | Reply[Encoded]:
-        """Encode a handler's result, immediately if it is a short response and through a `RequestCall` if not."""
+        """Encode a handler's result. A short response is encoded at once, and anything else by a `RequestCall`."""
         route, version = header.route, header.version
         if type(result) is bytes:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
@@ -156,7 +163,7 @@ class Dispatcher:
     ) -> None:
         """Encode a delayed result, such as the response to a long poll or to a Produce that waited for acks.
 
-        This needs neither a task nor another event loop iteration.
+        This runs as a plain callback, which avoids a task and another event loop iteration.
         """
         try:
             if isinstance(result, Exception):
@@ -171,7 +178,10 @@ class Dispatcher:
                 later.resolve(chunks)
 
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
-        """Return whether the policies allow the fast path. With ACLs, only small single-topic requests qualify."""
+        """Return whether the request may take the fast path, given the ACLs, quotas, fault rules and observers.
+
+        If ACLs are enabled, only small single-topic requests qualify.
+        """
         policies = self._policies.undisturbed(header)
         if policies is None or policies.authorizer is None:
             return policies is not None

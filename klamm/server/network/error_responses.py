@@ -32,9 +32,9 @@ log = logging.getLogger(__name__)
 
 _ROWS_PER_STEP: Final = 64
 _PARTS_MAX: Final = 64
-"""The maximum number of parts of a compound name, such as a quota entity, that an error response echoes.
+"""The maximum number of components of a compound name, such as a quota entity, that an error response repeats.
 
-No valid name has more parts.
+A valid name never has more components than this.
 """
 _CODES: Final = frozenset({"error_code", "partition_error_code"})
 _ERROR_FIELDS: Final = _CODES | {"error_message"}
@@ -44,19 +44,22 @@ _UNKNOWN: Final[dict[str, Any]] = {
     **dict.fromkeys(("num_partitions", "replication_factor"), -1),
     "records": b"",
 }
-"""The "no value" markers for fields of a failed response. They override schema defaults and values from the request."""
+"""The placeholder value, such as -1, that each of these fields has in an error response.
+
+These values override both the schema's defaults and the values from the request.
+"""
 _UNKNOWN_IN: Final[dict[str, dict[str, Any]]] = {
     "DescribeShareGroupOffsetsResponsePartition": {"start_offset": -1, "leader_epoch": 0},
 }
-"""More "no value" markers, which apply only to specific result structs."""
+"""The placeholder values for fields of an error response that apply to only one struct, by struct class name."""
 _NULL: Final = {apis.JOIN_GROUP: ("protocol_name", 7), apis.DESCRIBE_CLIENT_QUOTAS: ("entries", 0)}
 """For each API, a top-level field that is null in an error response, and the first version in which it is null."""
 _WITH_RESULTS: Final = {
     apis.ALTER_PARTITION_REASSIGNMENTS: 32767, apis.ELECT_LEADERS: 32767, apis.FETCH: 12, apis.METADATA: 32767,
 }  # fmt: skip
-"""APIs that repeat the top-level error in each result, and the last version that does so."""
+"""The APIs whose error responses repeat the top-level error in each result, with the last version that does so."""
 _WITHOUT_MESSAGE: Final = (apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE)
-"""APIs for which Kafka sends only the code if the whole request fails."""
+"""The APIs for which Kafka sends an error code without a message if the whole request fails."""
 _REFUSALS: Final[dict[int, str | None]] = {
     **dict.fromkeys((
         apis.PRODUCE, apis.CREATE_PARTITIONS, apis.DESCRIBE_GROUPS, apis.DELETE_GROUPS, apis.DESCRIBE_CLIENT_QUOTAS,
@@ -71,7 +74,7 @@ _REFUSALS: Final[dict[int, str | None]] = {
 APIs that are not listed use the error code's default message.
 """
 _REQUESTED_AS: Final = {"partition_index": "partition"}
-"""Result fields whose counterpart in the request has a different name."""
+"""Maps a response field's name to the name of the corresponding request field, where the two differ."""
 
 
 def refusal(api_key: int, version: int, code: int) -> KafkaError:
@@ -94,7 +97,10 @@ def error_response(route: Route, version: int, error: Exception, request: Messag
 
 
 def error_response_in_steps(route: Route, version: int, error: Exception, request: Message | None) -> Work[Message]:
-    """Do what `error_response` does, yielding to the event loop in between, for requests with many items."""
+    """Build the response to a failed request incrementally, yielding to the event loop between steps.
+
+    This is the equivalent of `error_response` for requests with many items.
+    """
     if isinstance(error, ProtocolError):
         raise error
     if not isinstance(error, KafkaError):
@@ -170,9 +176,10 @@ def _leads_to_code(field: Field, version: int) -> bool:
 
 
 def _rows(results: Field, version: int, error: KafkaError, named: Struct) -> Work[list[Any]]:
-    """Build an error result for each element in the first non-empty array of `named`.
+    """Build an error result for each element in the first non-empty array of `named`, which is part of the request.
 
-    This works because most identifying fields have the same name in the request and the response.
+    The identifying fields, such as the topic name, are copied by name, because most have the same name in the request
+    and the response.
     """
     assert results.struct is not None
     fields = results.struct.__schema__.fields
@@ -221,7 +228,7 @@ def _identity(element: Struct, fields: Sequence[Field], version: int) -> dict[st
 
 
 def _place_of(element: Any, fields: Sequence[Field]) -> str:
-    """Return the name of the result field that holds a request element that is a plain string or number."""
+    """Return the name of the result field that must repeat `element`, a plain string or number from the request."""
     types = ("string",) if isinstance(element, str) else ("int32",)
     return next(f.name for f in fields if f.type in types and not f.array and f.name not in _ERROR_FIELDS)
 

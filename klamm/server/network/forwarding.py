@@ -56,9 +56,9 @@ def forward_frame(
 
 
 def forward(broker: Broker, context: RequestContext, request: Message) -> Work[Any]:
-    """Forward the part of a client's request that this broker has validated to the controller.
+    """Forward `request` to the controller, and return the controller's response. Raises KafkaError.
 
-    Return the controller's response. Raises KafkaError.
+    `request` is the part of a client's request that this broker has validated.
     """
     api, version = apis.APIS[context.api_key], context.api_version
     header = RequestHeader(

@@ -1,4 +1,7 @@
-"""Decides which policies apply to a request, and hence whether it may take a fast path."""
+"""Decides which policies (ACLs, quotas, fault rules and observers) apply to a request.
+
+The result determines whether the request may take a fast path.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ _TOPICS_MAX: Final = 1000
 
 
 class HeaderPolicies:
-    """Selects the policies for one listener type (`apis.BROKER` or `apis.CONTROLLER`), cached in each `KnownHeader`."""
+    """Selects the policies that apply to the requests on one listener type (`apis.BROKER` or `apis.CONTROLLER`).
+
+    The selection is cached for each request header, in its `KnownHeader`.
+    """
 
     def __init__(self, broker: Broker, kind: int) -> None:
         self._broker, self._kind = broker, kind
@@ -33,7 +39,10 @@ class HeaderPolicies:
         return header.policies
 
     def undisturbed(self, header: KnownHeader) -> Policies | None:
-        """Return the policies for the next request, or None if a quota, fault rule or observer applies to it."""
+        """Return the policies for the next request with this header, if that request may take the fast path.
+
+        Return None if it may not, because a quota, fault rule or observer applies to it.
+        """
         policies = header.policies if header.node_policies is self._broker.policies else self.of(header)
         if policies.quotas is not None or policies.faults is not None:
             return None
@@ -43,7 +52,7 @@ class HeaderPolicies:
         return policies
 
     def allows_topic(self, header: KnownHeader, topic: str | bytes | None) -> bool:
-        """Return whether the ACLs fully allow a request for this topic. Call `undisturbed` first."""
+        """Return whether the ACLs fully allow a request for this topic. The caller must call `undisturbed` first."""
         offset = self._broker.metadata.image.offset
         if header.allowed_offset == offset and topic in header.allowed:
             return True

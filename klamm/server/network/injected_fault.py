@@ -34,7 +34,10 @@ if TYPE_CHECKING:
     from klamm.server.network.responses import Encoded
 
 AWAITING_RULES: Final = "rules"
-"""The reason under which a restarted node pauses client requests until the controls have restored its fault rules."""
+"""The `reason` that a restarted node passes to `hold_clients` to pause client requests.
+
+The requests stay paused until the control API has restored the node's fault rules.
+"""
 _MISSES_MAX: Final = 20
 
 
@@ -55,21 +58,25 @@ def faults_of(broker: Broker) -> BrokerFaults:
 
 
 def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
-    """Apply these rules, which come from `broker_rules`, to all further client requests."""
+    """Apply the fault rules in `given` to all further client requests. The rules come from `broker_rules`."""
     faults_of(broker).replace(given)
 
 
 def hold_clients(broker: Broker, reason: str = "") -> Callable[[], None]:
     """Pause all client requests until the returned function is called. Requests from other nodes are still served.
 
-    Fault rules apply to the paused requests once they are released. Calls with the same `reason` share one hold, and a
-    request waits until all holds are released.
+    Fault rules apply to the paused requests once they are released. `reason` identifies the pause, so calls with the
+    same reason share one pause. A request waits until the pauses for all reasons have ended.
     """
     return faults_of(broker).hold_clients(reason)
 
 
 class _State:
-    """A broker's state for one rule. `near_misses` and `others` describe requests that the rule did not match."""
+    """A broker's state for one fault rule.
+
+    `near_misses` and `others` describe requests that the rule did not match. `near_misses` has the requests of the APIs
+    that the rule names, and `others` has the requests of all other APIs.
+    """
 
     def __init__(self) -> None:
         self.held: set[Reply[None]] = set()
@@ -80,8 +87,8 @@ class _State:
 class BrokerFaults:
     """The fault rules of one broker.
 
-    `decide` counts matching requests and picks the rules that fire. It runs locally, or in the process that keeps the
-    counts for the whole cluster.
+    The callback `decide` counts matching requests and picks the rules that fire. It runs locally, or in the process
+    that keeps the counts for the whole cluster.
     """
 
     def __init__(self, broker: Broker) -> None:
@@ -97,7 +104,10 @@ class BrokerFaults:
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), FetchSessionTracker(self._session))
         self._states: dict[Rule, _State] = {}
         self._holds: dict[str, Collection[int] | None] = {}
-        """For each reason, the API keys whose requests are held, or None for all APIs."""
+        """The active pauses of client requests.
+
+        Maps each pause's reason to the paused API keys, or None for all APIs.
+        """
         self._holds_changed = Reply[None]()
         self._has_had_rules = False
 
@@ -115,7 +125,10 @@ class BrokerFaults:
             self.broker.runtime.steps.queue(partial(held.resolve, None))
 
     def hold_clients(self, reason: str, api_keys: Collection[int] | None = None) -> Callable[[], None]:
-        """Hold the requests of these APIs, or all requests. This replaces an earlier hold with the same reason."""
+        """Pause client requests of these APIs, or of all APIs if `api_keys` is None.
+
+        Return a function that ends the pause. An earlier pause with the same `reason` is replaced.
+        """
         self._holds[reason] = api_keys
         self._wake_held()
         return partial(self.admit_clients, reason)
@@ -131,11 +144,11 @@ class BrokerFaults:
         changed.resolve(None)
 
     def is_held(self, api_key: int | None) -> bool:
-        """Return whether requests of this API are held. None stands for a request to an HTTP service."""
+        """Return whether client requests of this API are paused. None stands for a request to an HTTP service."""
         return any(api_keys is None or api_key in api_keys for api_keys in self._holds.values())
 
     def admitted(self, api_key: int | None) -> Work[None]:
-        """Wait until requests of this API are not held."""
+        """Wait until client requests of this API are no longer paused."""
         while self.is_held(api_key):
             yield self._holds_changed
             yield  # spread the released requests over event loop iterations, as there may be many
@@ -145,7 +158,10 @@ class BrokerFaults:
         self.broker.change_policies(faults=self if self._has_had_rules or self._holds else None)
 
     def may_match(self, context: RequestContext) -> bool:
-        """Return whether requests with this header must be passed to `fault_for`."""
+        """Return whether a fault rule or a pause may affect requests with this header.
+
+        Only such requests have to be passed to `fault_for`.
+        """
         header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
         is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
         for rule, state in self._states.items():
@@ -201,7 +217,7 @@ class BrokerFaults:
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
 
     def hold(self, rule: Rule, delay_ms: float | None) -> Work[None]:
-        """Wait until the rule is removed, or the delay is over."""
+        """Hold up a request until `rule` is removed, or until `delay_ms` has passed if that is not None."""
         if (state := self._states.get(rule)) is None:
             return
         held = Reply[None]()
@@ -216,8 +232,9 @@ class BrokerFaults:
 class InjectedFault:
     """The fault injected into one request. Any method raises ProtocolError if the connection must be closed.
 
-    `applied` holds the rules that fired. It has several rules if they inject errors for different items of the request.
-    It is empty if the request only has to repair a fetch session that an earlier fault changed.
+    `applied` holds the rules that fired. Several rules can fire if they inject errors for different items of the
+    request. `applied` is empty if no rule fired, but the request has to restore a fetch session that an earlier fault
+    changed.
     """
 
     def __init__(
@@ -241,7 +258,10 @@ class InjectedFault:
         self._underway.clear()
 
     def on_request(self, size: int) -> Work[Message | None]:
-        """Apply the fault to the request. Return what the handler should get, or None if it should not be called."""
+        """Apply the fault to the request.
+
+        Return the request to pass to the handler, or None if the handler must not be called.
+        """
         rule, (api_key, version, _, message) = self._rule, self._request
         if rule is None:
             return message

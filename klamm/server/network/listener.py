@@ -45,16 +45,19 @@ class RequestServer(Protocol):
 
 
 class ListenerLimits(NamedTuple):
-    """A listener's `socket.request.max.bytes` and `connections.max.idle.ms`. An idle limit of 0 or less is disabled."""
+    """A listener's `socket.request.max.bytes` and `connections.max.idle.ms`.
+
+    An idle time of 0 or less disables the idle timeout.
+    """
 
     request_size_max: int = 104857600
     idle_max_ms: int = 600000
 
 
 class Listener:
-    """A listening socket and its connections, for which it implements `ConnectionHooks`.
+    """A listening socket and its connections. It implements `ConnectionHooks` for these connections.
 
-    `close` also closes the connections.
+    `close` closes the connections as well as the socket.
     """
 
     def __init__(
@@ -108,14 +111,14 @@ class Listener:
     # -- connections --
 
     def _connection(self) -> Connection:
-        """Create the protocol of an accepted connection."""
+        """Create the asyncio protocol object for an accepted connection."""
         self._next_id += 1
         connection = self._connections[self._next_id] = Connection(self, self._next_id)
         self._quotas.accepted(self.name)
         return connection
 
     def adopt(self, transport: asyncio.Transport) -> None:
-        """Serve a connection that an earlier node of this process has accepted; see `Connection.detach`."""
+        """Take over an open connection that an earlier node in this process released with `Connection.detach`."""
         connection = self._connection()
         transport.set_protocol(connection)
         connection.connection_made(transport)
@@ -206,7 +209,7 @@ class Listener:
             self._listening.resume()
 
     def shrink(self, count: int) -> None:
-        """Close the connections with the longest idle time until `count` are open."""
+        """Close connections, starting with the one that has been idle longest, until only `count` are open."""
         open_connections = [connection for connection in self._connections.values() if connection.is_open]
         open_connections.sort(key=lambda connection: connection.active_s)
         for connection in open_connections[: max(len(open_connections) - count, 0)]:
@@ -217,9 +220,10 @@ class Listener:
         self._idle_timer = self._clock.call_later(self.limits.idle_max_ms / _IDLE_CHECKS, self._check_idle)
 
     def _check_idle(self) -> None:
-        """Close connections without traffic in either direction for `idle_max_ms`.
+        """Close the connections that have had no traffic in either direction for `idle_max_ms`.
 
-        Pending responses are dropped, as in Kafka: a client that does not read would hold their memory forever.
+        As in Kafka, their pending responses are dropped, because a client that does not read would otherwise keep these
+        responses in memory forever.
         """
         now_ms = self._clock.monotonic_ms()
         for connection in list(self._connections.values()):

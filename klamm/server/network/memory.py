@@ -1,12 +1,12 @@
 """Limits the memory that large requests use on a node (docs/internals/decisions/0003-memory-for-requests.md).
 
 Incomplete requests may grow until the limit is reached. Their connections are then paused and queued. To guarantee
-progress, one connection at a time is "favoured": it may exceed the limit, using an excess allowance, to complete its
-request. The choice alternates between the connection with the fewest missing bytes and the connection that has waited
+progress, one connection at a time is "favoured": it may exceed the limit to complete its request, using an extra memory
+allowance. The favoured connection is alternately the one with the fewest missing bytes and the one that has waited
 longest.
 
-A favoured client that goes silent loses that status, but keeps its memory. Such clients can eventually use up the
-excess allowance. From then on, a favoured client that goes silent gets a little more time and is then disconnected.
+A favoured client that stops sending is no longer favoured, but keeps its memory. Such clients can eventually use up the
+extra allowance. From then on, a favoured client that stops sending gets a little more time and is then disconnected.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
 
 SILENCE_MS: Final = 50
-"""How long a favoured client may stay silent while others wait."""
+"""How long the favoured client, which may exceed the memory limit, can stay silent before another is favoured."""
 GIVE_UP_MS: Final = 1000
-"""How long a favoured client may stay silent before it is disconnected.
+"""How long the favoured client, which may exceed the memory limit, can stay silent before it is disconnected.
 
-This applies only if the excess allowance is used up, and the client's request has grown since it was favoured.
+This applies only if the extra memory allowance is used up, and the client's request has grown since the client became
+favoured.
 """
 READ_BYTES: Final = 65536
-"""The size of a read while memory is short."""
+"""The number of bytes that a connection reads at a time while memory is short."""
 
 
 class MemoryHolder(Protocol):
@@ -35,12 +36,19 @@ class MemoryHolder(Protocol):
         ...
 
     def give_up(self) -> None:
-        """Disconnect to release the memory. Must call `hold(self, 0)`, now or later."""
+        """Close the connection to release its memory.
+
+        The implementation must call `RequestMemory.hold(self, 0)`, either now or later.
+        """
         ...
 
 
 class RequestMemory:
-    """A memory budget of `limit_bytes`, plus an allowance of `excess_bytes` that fits the largest request."""
+    """Accounts for the memory that a node's large requests use.
+
+    The budget is `limit_bytes`. One request at a time may exceed it by using the allowance `excess_bytes`, which is
+    enough for the largest request.
+    """
 
     def __init__(self, limit_bytes: int, clock: Clock, excess_bytes: int = 104857600) -> None:
         self.limit_bytes = limit_bytes
@@ -62,7 +70,7 @@ class RequestMemory:
 
     @property
     def is_short(self) -> bool:
-        """Whether connections must read in small pieces."""
+        """Whether at least half of the memory is in use, in which case connections must read in small pieces."""
         return self.used_bytes * 2 >= self.limit_bytes
 
     # -- complete requests --
@@ -106,9 +114,9 @@ class RequestMemory:
         return holder not in self._waiting
 
     def _resume_waiting(self) -> None:
-        """Resume waiting connections in order while there is memory.
+        """Resume the waiting connections in order, for as long as there is memory.
 
-        Then favour one of the connections still waiting.
+        Then choose one of the remaining connections to be favoured, which lets it exceed the memory limit.
         """
         waiting = self._waiting
         room = -(-(self.limit_bytes - self.used_bytes) // READ_BYTES)

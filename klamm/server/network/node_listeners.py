@@ -45,7 +45,10 @@ REQUEST_MEMORY_BYTES: Final = 512 * 1024 * 1024
 
 
 class NodeListeners:
-    """All client and controller listeners of a node. `read_done` is called after each read event."""
+    """All client and controller listeners of a node.
+
+    The callback `read_done` is called each time the requests from one socket read have been served.
+    """
 
     def __init__(self, broker: Broker, network: Network, read_done: Callable[[], None]) -> None:
         config = broker.config
@@ -77,9 +80,10 @@ class NodeListeners:
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
         self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
-        """The entries of the dynamic `listeners` setting that static listeners have overridden since startup.
+        """The entries of the dynamic `listeners` setting that are ignored because they predate this startup.
 
-        The key is the listener name. A value of None means that the dynamic setting has no entry for that listener.
+        The static configuration applies to these listeners instead, until their entry changes. The key is the listener
+        name. A value of None means that the dynamic setting has no entry for that listener.
         """
         follow_stores(broker)
 
@@ -137,10 +141,11 @@ class NodeListeners:
     # -- startup --
 
     async def open_for_controllers(self, *, with_fixed_ports: bool) -> dict[str, int]:
-        """Open one group of controller listeners, and return their ports by listener name. Raises OSError.
+        """Open some of the controller listeners, and return their ports by listener name. Raises OSError.
 
-        This is called twice. The first call, with `with_fixed_ports` false, opens the listeners with port 0 before the
-        quorum starts. Their connections wait until the second call, which opens the listeners with a fixed port.
+        The node calls this twice. The first call has `with_fixed_ports` false, and opens the listeners that are
+        configured with port 0, before the quorum starts. The second call opens the listeners that have a fixed port.
+        Connections to the first group wait until the second call.
         """
         ports = {}
         for listener in self._controllers:
@@ -158,7 +163,8 @@ class NodeListeners:
     async def _start_for_controllers(self, listener: Listener, endpoint: ConfiguredEndpoint) -> int:
         """Start a controller listener.
 
-        If its configured port is 0, reuse the port from the last run if it is free, because other nodes know that port.
+        If its configured port is 0, reuse the port from the node's last run if that port is free, because other nodes
+        still know that port.
         """
         host = self._host_to_bind(endpoint)
         if not endpoint.port and (last := self._broker.metadata.voter_ports.get(endpoint.name)):
@@ -170,7 +176,10 @@ class NodeListeners:
         return await listener.start(host, endpoint.port)
 
     def _would_bypass_security(self, endpoint: ConfiguredEndpoint) -> bool:
-        """Return whether this automatically added listener would let clients bypass another listener's TLS or SASL."""
+        """Return whether opening `endpoint` would let clients bypass the TLS or SASL of another listener.
+
+        This can only be the case for the controller listener that klamm adds automatically to a single node.
+        """
         config = self._broker.config
         is_added = config.has_added_listener and endpoint == config.listeners.controller[-1]
         return is_added and not endpoint.security_protocol.startswith("SASL_") and self._is_protected
@@ -208,7 +217,8 @@ class NodeListeners:
     def _may_serve_other_machines(self) -> bool:
         """Return whether to register this machine's name instead of localhost.
 
-        A sole voter in a container keeps localhost, because the container's host reaches the mapped port at localhost.
+        If this node is the only voter and runs in a container, it keeps localhost, because the container's host reaches
+        the mapped port at localhost.
         """
         config = self._broker.config
         if has_other_machines(config):
@@ -220,8 +230,8 @@ class NodeListeners:
     async def machine_name(self) -> str:
         """Return the host to register for a listener that binds all interfaces.
 
-        A machine name that does not resolve locally is used only if the settings name other machines, because those may
-        be able to resolve it.
+        If this machine's name does not resolve locally, it is used only if the settings name other machines, because
+        those machines may be able to resolve it.
         """
         from klamm.system.machine_name import machine_name, resolvable_machine_name
 
@@ -256,7 +266,7 @@ class NodeListeners:
             self._changing = spawn(self._change(), "apply the new listeners", self._change_failed)
 
     def _change_failed(self, error: Exception) -> None:
-        """Allow the next config change to retry."""
+        """Handle a failure to apply new listeners, so that the next config change tries again."""
         self._changing = None
 
     def _protocols(self, layers: Layers) -> Mapping[str, str]:
@@ -268,10 +278,11 @@ class NodeListeners:
         return config.changed(layers.dynamic_default, layers.dynamic_broker).listeners.security_protocols
 
     def _current(self, stored: list[ConfiguredEndpoint]) -> tuple[ConfiguredEndpoint, ...]:
-        """Return the listeners to serve, given the `stored` value of the dynamic setting.
+        """Return the listeners to serve, given the `stored` value of the dynamic `listeners` setting.
 
-        As in Kafka, a value stored before this startup does not move a statically configured listener. Nor does it
-        close the first listener or the inter-broker listener, which startup has already announced.
+        As in Kafka, a value that was stored before this startup does not change the address of a statically configured
+        listener. Such a value also does not close the first listener or the inter-broker listener, because startup has
+        already announced them.
         """
         listeners = self._broker.config.listeners
         static = {each.name: each for each in listeners.broker}
@@ -286,7 +297,7 @@ class NodeListeners:
         return tuple((by_name | {name: static[name] for name in self._outdated}).values())
 
     async def _change(self) -> None:
-        """Close removed listeners, then open new ones, until they match the settings."""
+        """Close removed listeners and then open new ones, until the open listeners match the settings."""
         failed: set[ConfiguredEndpoint] = set()
         while changes := (set(self._configured) ^ set(self._brokers)) - failed:
             endpoint = min(changes, key=lambda each: each not in self._brokers)
@@ -321,6 +332,6 @@ class NodeListeners:
 
 
 def _registered(advertised: ConfiguredEndpoint, bound: ConfiguredEndpoint, port: int) -> Endpoint:
-    """Return the endpoint to register for a listener. `port` replaces port 0."""
+    """Return the endpoint to register for a listener. If the advertised port is 0, the bound `port` is used."""
     host = advertised_host(advertised.host, bound.host)
     return Endpoint(advertised.name, host, advertised.port or port, SECURITY_PROTOCOLS[advertised.security_protocol])

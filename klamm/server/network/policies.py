@@ -1,4 +1,4 @@
-"""The policies that apply to requests besides their handlers: authorization, quotas, fault rules and observers."""
+"""The policies that a node applies to each request around its handler: ACLs, quotas, fault rules and observers."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The Python side of the native fast path for Produce requests, which runs before the dispatcher.
 
-The native code either completes a request, with the same response and log bytes as the Python path, or declines it
-before it has any effect. `klamm/native/produce.c` defines which requests qualify. It reads this class's slots directly,
-so that it hardly calls into Python.
+The native code either completes a request, with the same response and log bytes as the Python path, or declines the
+request before it has any effect. `klamm/native/produce.c` defines which requests qualify. The native code reads the
+slots of `ProduceShortcut` directly, so that it rarely has to call into Python.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class ProduceShortcut:
-    """The state that the native code needs for one connection's Produce requests with one header."""
+    """The state that the native code needs to serve the Produce requests of one connection that share a header."""
 
     __slots__ = (
         "_policies", "broker", "fd", "header", "now_ms", "open_small", "partitions", "real_file", "size_max",

@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
 
 _FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
-"""The pattern of a follower's client id, which is the same in Kafka."""
+"""The pattern of the client id in a follower's Fetch requests. Kafka's followers use the same form."""
 _OTHER_WORK: Final = "klamm-node-"
 """The client id prefix of the requests that nodes send to brokers, apart from follower fetches."""
 
 
 class RequestCount:
-    """A request counter. All connections share it, so that counting is a single addition."""
+    """A request counter. All connections share the object, so that counting a request is a single addition."""
 
     __slots__ = ("requests",)
 
@@ -31,9 +31,11 @@ class RequestCounts:
     def __init__(self) -> None:
         self.by_key: dict[tuple[int, int, bool], RequestCount] = {}
         self.watch: Callable[[RequestContext, object], None] | None = None
-        """A callback for each request's result: a response, a Reply for one, or the error that closes the connection.
+        """A callback that gets each request's result, or None.
 
-        Unlike an `Observer`, it keeps requests on the fast path, but it misses responses that are already encoded.
+        The result is a response, a Reply for a response, or the error that closes the connection. Unlike an `Observer`,
+        this callback does not force requests off the fast path. In exchange, it does not see responses that are already
+        encoded.
         """
 
     def of(self, api_key: int, version: int, client_id: str | None) -> RequestCount:

@@ -1,4 +1,4 @@
-"""Encodes responses into a few chunks, however many fields they have, without copying large byte fields."""
+"""Encodes a response into a few byte chunks, however many fields it has. Large byte fields are not copied."""
 
 from __future__ import annotations
 
@@ -21,18 +21,24 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The maximum response size. A request can list one item a million times, and its response must not exhaust memory."""
+"""The maximum response size.
+
+The limit protects memory, because a small request that lists one item a million times can ask for a huge response.
+"""
 _JOIN_BELOW_BYTES: Final = 65536
 _COPY_BELOW_BYTES: Final = 16384
 """The size below which chunks are copied and joined. Larger chunks are sent without copying."""
 _PARTS_MAX: Final = 4096
 
 Encoded = list[RecordBytes]
-"""The chunks of one response, frame size and header included; empty for a request without response."""
+"""The chunks of one response, including the frame size and header. The list is empty if there is no response."""
 
 
 def encode_response(response: Message, version: int, correlation_id: int, header_version: int) -> Encoded:
-    """Encode a response that is known to be short apart from its records. Raises ProtocolError."""
+    """Encode a response in one step. Raises ProtocolError.
+
+    The caller must know that the response is small, not counting its record batches.
+    """
     parts: list[RecordBytes] = [b""]
     response.encode_to(parts, version)
     size = sum(map(len, parts))
@@ -74,7 +80,10 @@ def _encode(response: Message, route: Route, version: int, correlation_id: int) 
 
 
 def decoded_response(response: Message | bytes, route: Route, version: int) -> Work[Message]:
-    """Return the response fully decoded. A handler may have pre-encoded all of it or some of its array elements."""
+    """Return the response as a fully decoded message.
+
+    This is needed because a handler may return the whole response, or some of its array elements, as encoded bytes.
+    """
     if isinstance(response, Message):
         if not (yield from _has_encoded_parts(response)):
             return response

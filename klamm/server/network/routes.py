@@ -31,9 +31,15 @@ A handler that may take long is a generator that yields between steps; see `klam
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
 SmallRequest = tuple[Any, ...]
-"""The fields of a small request in its most common form. The first item is its topic's name or id, or None."""
+"""The parsed fields of a small request that has its API's most common form, for the fast path.
+
+The first item is the name or id of the request's topic, or None.
+"""
 ReadSmall = Callable[[memoryview, int, int], SmallRequest | None]
-"""A fast parser, called with (frame, body offset, version). It returns None if the request has another form."""
+"""A parser for the fast path, which is called with (frame, body offset, version).
+
+It returns a `SmallRequest`, or None if the request does not have the API's most common form.
+"""
 HandleSmall = Callable[["Broker", "RequestContext", Any], HandlerResult]
 """A fast handler for a `SmallRequest`, which avoids creating message objects."""
 
@@ -48,7 +54,7 @@ def _arrays(struct: type[Struct]) -> _Arrays:
 
 
 def _left(struct: Struct, arrays: _Arrays, room: int) -> int:
-    """Subtract the number of array elements in `struct` from `room`. The result is negative if they do not fit."""
+    """Subtract the number of array elements in `struct` from `room`, and return the result, which can be negative."""
     for name, inner in arrays:
         elements = getattr(struct, name)
         if not elements:
@@ -88,9 +94,9 @@ class Route:
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
         self.is_pipelined = row.is_pipelined
         self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
-        """The largest frame that can be served without a `RequestCall`.
+        """The maximum size of a request that can take the fast path, which bypasses `RequestCall`.
 
-        It is higher for Produce, which is mostly records.
+        The limit is higher for Produce, because most of its bytes are records, which need no decoding.
         """
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1
@@ -114,9 +120,10 @@ class Route:
 class KnownHeader:
     """A cached request header, with its route and context. Requests that differ only in the correlation id share it.
 
-    `data` is the raw header from after the correlation id up to `body_at`. `policies` is the subset of `node_policies`
-    that applies to these requests. `allowed` caches the topics for which small requests were authorized, and is valid
-    while the metadata offset is `allowed_offset`.
+    - `data` is the raw header, from after the correlation id up to `body_at`.
+    - `policies` is the subset of the node's policies (`node_policies`) that applies to these requests.
+    - `allowed` caches the topics for which small requests were authorized. The cache is valid only while the metadata
+      offset equals `allowed_offset`.
     """
 
     __slots__ = (
@@ -127,9 +134,9 @@ class KnownHeader:
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
         self.context = self.direct_context = context
-        """The context of these requests.
+        """The context of the requests with this header.
 
-        `direct_context` is its variant for the fast path, which has no `RequestCall`.
+        `direct_context` is the context to use instead when a request takes the fast path, which bypasses `RequestCall`.
         """
         self.count = count
         self.version = context.api_version

@@ -29,7 +29,10 @@ def handle_in_chunks(
     handle: Callable[[Any], HandlerResult],
     is_wanted: Callable[[], bool],
 ) -> Work[HandlerResult]:
-    """Call `handle` on the request, in chunks if it is large. The request has taken effect when this returns."""
+    """Call `handle` on the request, in chunks if the request is large.
+
+    When this returns, the request has taken effect, although its response may still be pending.
+    """
     split = route.row.split
     if split is not None and version >= split.since and len(getattr(request, split.elements)) > ELEMENTS_PER_STEP:
         joined: Message | None = yield from _join(split, handle, request, version, is_wanted)

@@ -27,7 +27,7 @@ TIME: Final = "request_percentage"
 MUTATIONS: Final = "controller_mutation_rate"
 KEYS: Final = frozenset({PRODUCER, CONSUMER, TIME, MUTATIONS})
 _RATES_KEPT: Final = 10_000
-"""The number of tracked rates at which the rates of inactive clients are dropped."""
+"""The number of tracked client rates that triggers a cleanup, which drops the rates of inactive clients."""
 
 QuotaLimits = Mapping["QuotaEntity", Mapping[str, float]]
 
@@ -40,14 +40,17 @@ class Windows(NamedTuple):
 
 
 class _Client(NamedTuple):
-    """The clients that share one quota. "" stands for all users or all client ids."""
+    """Identifies the clients that share one quota, by user and client id. "" stands for all users or all client ids."""
 
     user: str
     client_id: str
 
 
 def limit_of(limits: QuotaLimits, key: str, user: str, client_id: str) -> tuple[_Client, float] | None:
-    """Return the most specific quota for a client as (who shares it, limit), or None if there is none."""
+    """Return the most specific quota that applies to a client, or None if there is none.
+
+    The result is a pair of the clients that share the quota, and its limit.
+    """
     for entity, shared_by in (
         (((CLIENT_ID, client_id), (USER, user)), _Client(user, client_id)),
         (((CLIENT_ID, None), (USER, user)), _Client(user, client_id)),
@@ -112,7 +115,10 @@ class MetadataQuotas:
         return quota[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
 
     def _withhold(self, user: str, client_id: str, response: Any) -> None:
-        """Remove the records from a throttled fetch response and do not count them, as Kafka does."""
+        """Remove the records from a throttled fetch response, and do not charge them to the quota.
+
+        Kafka does the same.
+        """
         if (quota := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
             self._rates[CONSUMER, quota[0]].take_back(_fetched_bytes(response))
         for topic in getattr(response, "responses", ()):
@@ -163,7 +169,10 @@ class MetadataQuotas:
 
 
 def _is_from_follower(request: Any) -> bool:
-    """Return whether a follower sent the fetch. Followers have their own throttles (KIP-73) and must not lag."""
+    """Return whether a follower sent the fetch.
+
+    Client quotas do not apply to followers, because they have their own throttles (KIP-73) and must not fall behind.
+    """
     state = getattr(request, "replica_state", None)
     return state is not None and (request.replica_id >= 0 or state.replica_id >= 0)
 

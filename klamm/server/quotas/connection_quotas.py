@@ -1,7 +1,7 @@
 """Limits the number of connections and their creation rate (KIP-402, KIP-612).
 
-As in Kafka, a connection from an address that is at its limit is rejected. A listener that is full, or that is
-accepting too fast, pauses instead, so its clients wait.
+As in Kafka, a connection is rejected if its IP address has reached the per-address limit. If a listener has reached its
+own connection limit or creation rate, it pauses instead of rejecting, so its clients wait.
 
 The inter-broker listener is exempt from the broker-wide limits unless it is the only listener. Whenever an inter-broker
 connection takes the broker over its limit, another listener closes its longest-idle connection.
@@ -28,7 +28,7 @@ UNLIMITED: Final = 0x7FFFFFFF
 _IPV4_IN_IPV6: Final = bytes(10) + b"\xff\xff"
 _WARN_AGAIN_MS: Final = 60000
 _RATES_KEPT: Final = 1000
-"""The number of tracked addresses at which the rates of inactive addresses are dropped."""
+"""The number of tracked IP addresses that triggers a cleanup, which drops the rates of inactive addresses."""
 
 
 class ConnectionLimit(NamedTuple):
@@ -74,7 +74,7 @@ class _Listener:
         self.is_paused = False
         self.warned_ms = float("-inf")
         self.timer: Timer | None = None
-        """The timer that is active while the listener is paused for exceeding the rate."""
+        """The timer that resumes the listener, or None if the listener is not paused for exceeding its rate."""
 
 
 class ConnectionQuotas:
@@ -117,7 +117,10 @@ class ConnectionQuotas:
         self._check_all()
 
     async def _resolve(self, names: Mapping[str, int]) -> None:
-        """Resolve host names in the overrides. As in Kafka, an override applies to the name's first current address."""
+        """Resolve the host names in `max.connections.per.ip.overrides`.
+
+        As in Kafka, an override applies only to the first address that the name currently resolves to.
+        """
         for name, count in names.items():
             try:
                 addresses = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
@@ -133,7 +136,7 @@ class ConnectionQuotas:
         self._listeners[name] = _Listener(acceptor, self._new_rate())
 
     def remove(self, name: str) -> None:
-        """Stop tracking a closed listener. Its connections count until they close."""
+        """Stop tracking a closed listener. Its connections still count towards the broker's limit until they close."""
         listener = self._listeners.pop(name, None)
         if listener is not None and listener.timer is not None:
             listener.timer.cancel()
@@ -141,7 +144,7 @@ class ConnectionQuotas:
     # -- connections --
 
     def accepted(self, name: str) -> None:
-        """Count an accepted connection. Call `closed` when the connection ends, even if it ends by being rejected."""
+        """Count an accepted connection. The caller must call `closed` when it ends, even if it is rejected."""
         self._total += 1
         listener = self._listeners.get(name)
         if listener is None:
@@ -165,9 +168,10 @@ class ConnectionQuotas:
         self._check(name, listener)
 
     def admit(self, address: str) -> bool:
-        """Count a connection from a `canonical` address, and return False if the address has too many connections.
+        """Count a connection from an IP address, and return False if the address has too many connections.
 
-        Whatever the result, call `left` when the connection closes.
+        `address` must come from `canonical`. Whatever the result, the caller must call `left` when the connection
+        closes.
         """
         count = self._addresses.get(address, 0)
         self._addresses[address] = count + 1
@@ -193,14 +197,14 @@ class ConnectionQuotas:
         return excess_ms
 
     def left(self, address: str) -> None:
-        """Uncount a closed connection that `admit` has counted."""
+        """Decrement an address's connection count, after a connection that `admit` has counted has closed."""
         if self._addresses[address] == 1:
             del self._addresses[address]
         else:
             self._addresses[address] -= 1
 
     def closed(self, name: str) -> None:
-        """Uncount a listener's closed connection."""
+        """Decrement the connection counts of the listener `name` and of the broker, after a connection has closed."""
         self._total -= 1
         listener = self._listeners.get(name)
         if listener is not None:

@@ -1,7 +1,7 @@
 """The controller mutation quota, which limits how fast clients create and delete partitions (KIP-599).
 
-In newer API versions, each topic over the quota gets an error. Older versions are served in full, and the client is
-throttled afterwards.
+In newer API versions, each topic over the quota gets an error. Requests in older versions are served in full, and the
+client is throttled afterwards.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _STRICT_SINCE: Final = {apis.CREATE_TOPICS: 6, apis.CREATE_PARTITIONS: 3, apis.D
 _RESULTS: Final = {apis.CREATE_TOPICS: "topics", apis.CREATE_PARTITIONS: "results", apis.DELETE_TOPICS: "responses"}
 
 Take = Callable[[int], bool]
-"""Charges a number of partitions to the quota, and returns False if they exceed it."""
+"""A callback that charges a number of partitions to the quota, and returns False if the quota is exceeded."""
 
 
 def is_strict(api_key: int, version: int) -> bool:

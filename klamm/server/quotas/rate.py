@@ -9,8 +9,8 @@ from collections import deque
 class Rate:
     """A rate that is measured over sampling windows, like Kafka's Rate.
 
-    The rate is the total amount divided by the elapsed time, and that time counts as at least the length of all windows
-    but one. With the default of 11 windows, a burst within one window may therefore run at ten times the limit.
+    The rate is the total amount divided by the elapsed time. The elapsed time always counts as at least `window_count -
+    1` windows. With the default of 11 windows, a burst within one window may therefore run at ten times the limit.
     """
 
     __slots__ = ("_window_count", "_window_ms", "_windows")
@@ -57,7 +57,10 @@ class Rate:
 
 
 class TokenBucket:
-    """A token bucket that can go into debt: one request may overdraw it, and the following ones wait."""
+    """A token bucket whose balance can become negative.
+
+    One request may take more tokens than are left, and the following requests then wait until the bucket has refilled.
+    """
 
     __slots__ = ("_tokens", "_updated_ms")
 
@@ -65,7 +68,7 @@ class TokenBucket:
         self._tokens, self._updated_ms = 0.0, -math.inf
 
     def wait_ms(self, now_ms: float, rate: float, burst: float) -> float:
-        """Refill the bucket up to `burst` tokens, and return how long it will stay in debt."""
+        """Refill the bucket up to `burst` tokens, and return the time until its balance is no longer negative."""
         self._tokens = min(burst, self._tokens + rate * (now_ms - self._updated_ms) / 1000)
         self._updated_ms = now_ms
         return max(0.0, -self._tokens / rate * 1000)

@@ -66,7 +66,7 @@ class ReplicationQuota:
         return frozenset(indexes)
 
     def record(self, size_bytes: int) -> None:
-        """Count bytes of throttled replicas."""
+        """Add `size_bytes` of throttled replication traffic to the measured rate."""
         self._rate.add(self._clock.monotonic_ms(), size_bytes)
 
     @property

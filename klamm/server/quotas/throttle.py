@@ -26,13 +26,13 @@ class Quota(Enum):
     """The quota that a request is charged to, in addition to the request time quota."""
 
     PRODUCE = auto()
-    """The bytes of the request."""
+    """The produce quota, which is charged with the bytes of the request."""
     FETCH = auto()
-    """The bytes of the response."""
+    """The fetch quota, which is charged with the bytes of the response."""
     REQUEST = auto()
-    """Only the request time."""
+    """No quota applies other than the request time quota."""
     CONTROLLER_MUTATION = auto()
-    """The partitions that the request creates or deletes."""
+    """The controller mutation quota, which is charged with the partitions that the request creates or deletes."""
     EXEMPT = auto()
     """No quota at all, because requests between nodes are not throttled."""
 
@@ -45,7 +45,7 @@ class Usage:
     def __init__(self, clock: Clock, request_bytes: int, *, has_connection: bool = True) -> None:
         self._clock = clock
         self.has_connection = has_connection
-        """Whether the request came on a Kafka connection, which can be muted. This is false for HTTP requests."""
+        """Whether the request came on a Kafka connection, which can be paused to throttle it. It is false for HTTP."""
         self.request_bytes = request_bytes
         self.request: Message | None = None
         """The decoded request, or None for a small request that was served without message objects."""

@@ -30,7 +30,10 @@ Result = AlterPartitionResponse.TopicData.PartitionData
 
 
 class AlterPartitionManager:
-    """The queue of pending ISR changes, like Kafka's AlterPartitionManager. `applied` is called after each response."""
+    """The queue of pending ISR changes, like Kafka's AlterPartitionManager.
+
+    The callback `applied` is called after each response from the controller.
+    """
 
     def __init__(
         self,

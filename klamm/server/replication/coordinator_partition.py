@@ -32,9 +32,9 @@ class LocalCoordinatorPartition:
         return appended.base_offset, appended.last_offset
 
     def read(self, offset: int, max_bytes: int) -> RecordBytes:
-        """Read whole batches, at least one, starting with the one that contains `offset`.
+        """Read whole batches, starting with the batch that contains `offset`.
 
-        Returns nothing at the log end.
+        At least one batch is returned even if it exceeds `max_bytes`. The result is empty at the end of the log.
         """
         log = self._partition.log
         return log.read(offset, max_bytes, min_one=True, max_offset=log.log_end_offset, copied=True).data

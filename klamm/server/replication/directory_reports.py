@@ -1,7 +1,8 @@
 """Reports to the controller which log directory holds each replica, and which directories have failed.
 
-Reports are retried with Kafka's intervals until the controller accepts them. Assignments are batched. If a failure
-report is not accepted within `log.dir.failure.timeout.ms`, the broker stops.
+Reports are retried at the same intervals as in Kafka until the controller accepts them. The directories of several
+replicas are reported in one request. If the report of a failed directory is not accepted within
+`log.dir.failure.timeout.ms`, the broker stops.
 """
 
 from __future__ import annotations
@@ -31,13 +32,16 @@ _BACKOFF_MS_MAX: Final = 10_000.0
 _DONE: Final = frozenset(
     {errors.NONE, errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION, errors.NOT_LEADER_OR_FOLLOWER}
 )
-"""Results that need no retry, because the replica is now assigned or no longer exists."""
+"""The error codes after which an assignment is not retried, because it succeeded or the replica no longer exists."""
 
 
 async def send_assignments(
     controller: ControllerClient, node_id: int, broker_epoch: int, assignments: Mapping[tuple[bytes, int], bytes]
 ) -> dict[tuple[bytes, int], bytes]:
-    """Report the directory id of each (topic id, partition). Return the assignments to retry. Raises KafkaError."""
+    """Report the directory id of each (topic id, partition) to the controller.
+
+    Return the assignments that have to be retried. Raises KafkaError.
+    """
     with importing():
         from klamm.kproto.messages.assign_replicas_to_dirs import (
             AssignReplicasToDirsRequest,
@@ -66,7 +70,10 @@ async def send_assignments(
 
 
 class DirectoryReports:
-    """Sends the reports. `give_up(reason)` is called if a failure cannot be reported within `failure_timeout_ms`."""
+    """Reports replica directories and failed directories to the controller.
+
+    The callback `give_up(reason)` is called if a failed directory cannot be reported within `failure_timeout_ms`.
+    """
 
     def __init__(
         self,
@@ -109,7 +116,10 @@ class DirectoryReports:
     # -- directories of replicas --
 
     def assign(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
-        """Queue a report of a replica's directory, which differs from the one in the metadata."""
+        """Queue a report of a replica's directory.
+
+        Call this if the metadata has a different directory for the replica.
+        """
         self._unassigned[topic_id, index] = directory_id
         self._schedule_assignments()
 
@@ -120,8 +130,8 @@ class DirectoryReports:
     async def assign_all(self) -> None:
         """Send all queued assignments now, stopping early if the controller accepts no more of them.
 
-        This runs before unfencing. The controller elects leaders at that point, and skips replicas whose registered
-        directory no longer exists.
+        This must run before the broker is unfenced, because the controller elects leaders at that point, and skips
+        replicas whose registered directory no longer exists.
         """
         if self._tasks:
             await asyncio.wait(self._tasks)

@@ -26,7 +26,11 @@ Position = tuple[int, int, int, int]
 
 
 class FetchedPartition:
-    """A partition's fetch state in one leader epoch. Fetching starts at the end of the trusted part of the log."""
+    """A partition's fetch state in one leader epoch.
+
+    Fetching starts at the end of the local log, after `start` has truncated any records that may differ from the
+    leader's.
+    """
 
     __slots__ = ("failures", "is_delayed", "key", "partition", "pending_writes", "sent", "state")
 
@@ -40,7 +44,7 @@ class FetchedPartition:
             partition.leader_epoch, plog.epochs.latest_epoch, plog.log_end_offset, plog.high_watermark
         )
         self.sent: Position | None = None
-        """The position that the leader's fetch session has, or None if the partition is not in the session."""
+        """The fetch position last sent to the leader, or None if the partition is not in the fetch session."""
         self.is_delayed = False
         self.pending_writes = 0
         """The number of writes that must complete before the next fetch."""
@@ -52,7 +56,7 @@ class FetchedPartition:
         return state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset
 
     def pending(self) -> Reply[None] | None:
-        """Return the write or fsync that must complete before `start`, or None."""
+        """Return the write or fsync that must complete before `start` is called, or None if there is none."""
         plog = self.partition.log
         pending = plog.last_write  # Left from when this broker was the leader. `start` may truncate what it writes.
         if pending is None and plog.flushing.is_required:
@@ -61,10 +65,10 @@ class FetchedPartition:
         return pending
 
     def start(self) -> None:
-        """Truncate the untrusted records before fetching starts.
+        """Before fetching starts, truncate the records that may differ from the leader's.
 
-        Records after a gap in the log are untrusted. If the log has no leader epochs, so are the records above the high
-        watermark.
+        These are the records after a gap in the log. If the log has no leader epochs, they also include the records
+        above the high watermark.
         """
         plog = self.partition.log
         if (gap_offset := plog.take_gap()) is not None:
@@ -76,15 +80,16 @@ class FetchedPartition:
             self._resume()
 
     def append(self, data: Data) -> Reply[None] | None:
-        """Append the records of a response. Returns the write if it is not complete yet."""
+        """Append the records of a Fetch response. Return a reply for the write if it is still in progress, or None."""
         assert self.sent is not None and data.records
         appended = self.partition.log.append_as_follower(data.records, self.sent[0])
         return None if appended is None else appended.written
 
     def appended(self, data: Data) -> bool:
-        """Advance the position and adopt the leader's offsets, once the records in `data` are in the log.
+        """Advance the fetch position, and adopt the leader's offsets from `data`.
 
-        Returns whether the position now differs from the one in the fetch session.
+        The caller must call this only after the records in `data` are in the log. Returns whether the position now
+        differs from the one in the fetch session.
         """
         partition, plog = self.partition, self.partition.log
         self.state.fetched(plog.log_end_offset, plog.epochs.latest_epoch, data.high_watermark)

@@ -1,7 +1,7 @@
 """The follower's replication rules: where to start fetching, how far to truncate, and how to handle errors.
 
-These are Kafka's rules, with truncation driven by fetches (KIP-595): a fetch carries the epoch of the follower's last
-record, and the response says where the logs diverge, if they do. This module is pure logic, with no I/O or clock.
+These are Kafka's rules. Truncation is driven by fetches (KIP-595): a fetch request includes the epoch of the follower's
+last record, and the response says where the logs diverge, if they do. This module is pure logic, with no I/O or clock.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from klamm.tuples import NamedTuple
 
 
 class FollowedLog(Protocol):
-    """The part of a `PartitionLog` that the rules need."""
+    """The `PartitionLog` members that the follower's replication rules use."""
 
     @property
     def log_end_offset(self) -> int: ...
@@ -40,7 +40,8 @@ class State(enum.Enum):
 class FetchState:
     """The fetch state of one partition, including its next offset and leader epoch.
 
-    `lag` is the distance to the high watermark in the last response, or None before the first response.
+    `lag` is how many offsets the follower is behind the high watermark from the leader's last response. It is None
+    before the first response.
     """
 
     __slots__ = ("fetch_offset", "lag", "last_fetched_epoch", "leader_epoch", "state")
@@ -74,15 +75,20 @@ class FetchState:
 
 
 def begin(leader_epoch: int, latest_epoch: int, log_end_offset: int, high_watermark: int) -> FetchState:
-    """Return a follower's initial state. A log without epochs is trusted only up to its high watermark."""
+    """Return a follower's initial fetch state.
+
+    Fetching starts at the log end offset. If the log has no leader epochs, divergence cannot be detected, so fetching
+    starts at the high watermark.
+    """
     if latest_epoch >= 0:
         return FetchState(leader_epoch, log_end_offset, latest_epoch, State.FETCHING)
     return FetchState(leader_epoch, high_watermark, -1, State.TRUNCATING)
 
 
 class Truncation(NamedTuple):
-    """A truncation offset. If `is_complete` is False, the next fetch must check whether the logs diverge
-    even earlier.
+    """The offset to which a follower truncates its log.
+
+    If `is_complete` is False, the logs may diverge even earlier, and the next fetch must check that.
     """
 
     offset: int
@@ -136,7 +142,7 @@ class ErrorAction(enum.Enum):
     RETRY_LATER = "retry later"
     """Retry after `replica.fetch.backoff.ms`.
 
-    By then the metadata may be up to date, or a partly written record may be complete.
+    By then the cause may be gone: the metadata may be up to date, or a partly written record may be complete.
     """
     ASK_OFFSETS = "ask offsets"
     """Request the leader's start and end offsets, then call `restart`."""
@@ -144,9 +150,11 @@ class ErrorAction(enum.Enum):
 
 
 def action_for_error(code: int, fetch_epoch: int, leader_epoch: int) -> ErrorAction:
-    """Decide how to handle an error of a fetch sent in `fetch_epoch`, when the partition is now in `leader_epoch`.
+    """Decide how to handle a fetch error.
 
-    A follower that is fenced in the newest epoch that it knows does not retry, but waits for new metadata.
+    `fetch_epoch` is the leader epoch that the fetch was sent with, and `leader_epoch` is the partition's current epoch.
+    If the error is FENCED_LEADER_EPOCH and the follower knows no newer epoch, it does not retry, but waits for new
+    metadata.
     """
     if code == errors.OFFSET_OUT_OF_RANGE:
         return ErrorAction.ASK_OFFSETS
@@ -156,7 +164,10 @@ def action_for_error(code: int, fetch_epoch: int, leader_epoch: int) -> ErrorAct
 
 
 def fetch_version(metadata_version: int) -> int:
-    """Return the Fetch version for a finalized metadata.version. Replicas use this instead of negotiating."""
+    """Return the Fetch version that followers use at the given metadata.version level.
+
+    Replicas derive the version from the metadata instead of negotiating it with ApiVersions.
+    """
     for level, version in _FETCH_VERSIONS:
         if metadata_version >= level:
             return version

@@ -18,11 +18,14 @@ _NEVER: Final = float("-inf")
 RECOVERED: Final = 0
 
 Eligible = Callable[[int, "int | None"], bool]
-"""Returns whether a broker may be in the ISR, given its id and the broker epoch of its fetches, if any (KIP-903)."""
+"""A callback that returns whether a broker may be in the ISR (KIP-903).
+
+It takes the broker's id, and the broker epoch from its Fetch requests or None.
+"""
 
 
 class Follower:
-    """One follower, as seen from its fetches. `log_end_offset` is its last fetch offset."""
+    """The leader's view of one follower, based on its Fetch requests. `log_end_offset` is its last fetch offset."""
 
     __slots__ = (
         "broker_epoch",
@@ -46,8 +49,9 @@ class Follower:
     def fetched(self, offset: int, log_start_offset: int, leader_end: int, now_ms: float, broker_epoch: int) -> None:
         """Record a fetch from `offset` that arrived when the leader's log ended at `leader_end`.
 
-        A busy leader is always slightly ahead of its followers. So if `offset` reaches the leader's end offset as of
-        the follower's previous fetch, the follower counts as caught up at the time of that previous fetch.
+        The follower is caught up now if `offset` reaches `leader_end`. That may never happen on a busy leader, which is
+        always slightly ahead. So if `offset` reaches the end offset that the leader had at the previous fetch, the
+        follower counts as caught up at the time of that previous fetch.
         """
         if offset >= leader_end:
             self.last_caught_up_ms = max(self.last_caught_up_ms, now_ms)
@@ -64,11 +68,13 @@ class Follower:
         return self.log_end_offset == leader_end or now_ms - self.last_caught_up_ms <= lag_max_ms
 
     def begin_epoch(self, now_ms: float, *, is_in_sync: bool) -> None:
-        """Forget what the follower reported in earlier leader epochs.
+        """Forget the offsets that the follower reported in earlier leader epochs.
 
-        An in-sync follower gets the full lag time for its first fetch. The old offsets are unsafe: another broker may
-        have led an epoch that this leader never saw, and the follower may have truncated its log then. Kafka's leader
-        keeps the offsets, and can lose acknowledged records that way.
+        These offsets are unsafe, because another broker may have led an epoch that this leader never saw, and the
+        follower may have truncated its log then. Kafka's leader keeps the offsets, and can lose acknowledged records
+        that way.
+
+        An in-sync follower then has `replica.lag.time.max.ms` to send its first fetch.
         """
         self.last_caught_up_ms = now_ms if is_in_sync else _NEVER
         self.log_end_offset = self.log_start_offset = self.leader_end_at_fetch = UNKNOWN
@@ -86,7 +92,7 @@ class IsrChange(NamedTuple):
 
 
 class PendingIsrChange(NamedTuple):
-    """A change that the controller has not confirmed yet. `added` is the joining replica, or None for a shrink."""
+    """An ISR change that the controller has not confirmed yet. `added` is the joining replica, or None for a shrink."""
 
     change: IsrChange
     added: int | None
@@ -95,9 +101,10 @@ class PendingIsrChange(NamedTuple):
 class Replication:
     """A leader's replication state for one partition.
 
-    `isr` is the last ISR that the controller is known to have committed, including the leader. The controller may or
-    may not have committed a pending change already. So the high watermark waits for the larger of the committed and the
-    pending ISR (`maximal_isr`), while acks=all requests are admitted based on the committed ISR.
+    `isr` is the last ISR that the controller is known to have committed, including the leader. While an ISR change is
+    pending, the leader does not know whether the controller has committed it. So the high watermark waits for
+    `maximal_isr`, which is the larger of the committed and the pending ISR. Whether an acks=all request is accepted
+    depends only on the committed ISR.
     """
 
     __slots__ = (
@@ -138,15 +145,15 @@ class Replication:
         leader_end: int,
         now_ms: float,
     ) -> bool:
-        """Apply the partition's metadata. Return False if it is older than the controller's last response.
+        """Apply the partition's metadata. Return False if it is older than the last AlterPartition response.
 
-        A pending change is dropped only if the metadata is newer than the state that the change was based on. Kafka
+        A pending ISR change is dropped only if the metadata is newer than the state that the change was based on. Kafka
         also drops the change if the metadata merely repeats the controller's last response. That is unsafe, because the
         controller may still accept the change. The leader would then commit records without waiting for the added
         replica, which could be elected next and lack those records.
 
-        The leader never has anything to recover, whatever the recovery state says, and reports RECOVERED with its next
-        change (KIP-704).
+        A klamm leader has nothing to recover after an unclean election, so its next ISR change always reports the
+        leader recovery state RECOVERED (KIP-704).
         """
         if partition_epoch < self.partition_epoch:
             return False
@@ -170,11 +177,12 @@ class Replication:
     # -- offsets --
 
     def high_watermark(self, leader_end: int, now_ms: float, is_eligible: Eligible) -> int | None:
-        """Return the offset up to which all required replicas have the log, or None if the high watermark must stay.
+        """Return the offset up to which all required replicas have the log, or None if nothing may be committed.
 
-        The required replicas are the maximal ISR, plus the followers that are about to join it: those that are eligible
-        and were caught up within the lag time. Without them, an advancing high watermark could keep a follower out of
-        the ISR forever. Nothing is committed while the ISR is smaller than `min_isr` (KIP-966).
+        The required replicas are those in `maximal_isr`, plus the followers that are about to join the ISR. A follower
+        is about to join if it is eligible and was caught up within the lag time. Such followers are included because an
+        advancing high watermark could otherwise keep them out of the ISR forever. Nothing is committed while the ISR is
+        smaller than `min_isr` (KIP-966).
         """
         if len(self.isr) < self.min_isr:
             return None
@@ -201,16 +209,16 @@ class Replication:
 
     @property
     def has_enough_for_acks(self) -> bool:
-        """Whether enough replicas have the records below the high watermark to acknowledge them."""
+        """Whether the ISR is large enough (`min_isr`) to acknowledge the records below the high watermark."""
         return len(self.maximal_isr) >= self.min_isr
 
     # -- the ISR --
 
     def expansion(self, replica_id: int, high_watermark: int, epoch: int, is_eligible: Eligible) -> IsrChange | None:
-        """Propose adding a follower to the ISR, and mark the change as pending. Return None if it may not join.
+        """Propose adding a follower to the ISR, and mark the change as pending. Return None if it may not join yet.
 
-        It may join once it has all committed records and all records of older leader epochs. `epoch` is this broker's
-        own broker epoch.
+        A follower may join once it has all committed records and all records of older leader epochs. `epoch` is this
+        broker's own broker epoch.
         """
         follower = self.followers[replica_id]
         if (
@@ -253,7 +261,7 @@ class Replication:
     def altered(
         self, change: IsrChange, leader_epoch: int, partition_epoch: int, isr: Sequence[int], recovery_state: int
     ) -> bool:
-        """Apply the controller's successful response to `change`. Return False if it is outdated."""
+        """Apply the controller's successful response to `change`. Return False if the response is outdated."""
         if not self.is_under_way(change) or leader_epoch != self.leader_epoch or partition_epoch < self.partition_epoch:
             return False
         self._commit(isr)
@@ -262,11 +270,11 @@ class Replication:
         return True
 
     def refused(self, change: IsrChange, code: int) -> bool:
-        """Handle an error for `change` from the controller or the connection. Return True if it should be retried.
+        """Handle an error for `change` from the controller or the connection. Return whether to retry the change.
 
-        Only OPERATION_NOT_ATTEMPTED and INELIGIBLE_REPLICA prove that nothing has changed, so they revert to the
-        committed ISR. The codes in `_WAIT_FOR_METADATA` mean that the controller has newer state, so the change stays
-        pending until that arrives.
+        OPERATION_NOT_ATTEMPTED and INELIGIBLE_REPLICA are the only errors that prove that nothing has changed, so the
+        leader then reverts to the committed ISR. The codes in `_WAIT_FOR_METADATA` mean that the controller has newer
+        state, so the change stays pending until that state arrives in the metadata.
         """
         if not self.is_under_way(change):
             return False

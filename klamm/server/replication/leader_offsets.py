@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 LATEST: Final = -1
 EARLIEST_LOCAL: Final = -4
 _VERSION: Final = 9
-"""The ListOffsets version to send, because replicas do not negotiate versions.
+"""The ListOffsets version that a follower sends. It is fixed, because replicas do not negotiate versions.
 
 Every KRaft broker with JBOD support serves this version.
 """
@@ -24,14 +24,17 @@ Topic = ListOffsetsRequest.ListOffsetsTopic
 
 
 class LeaderOffsets:
-    """Sends requests to one leader over `channel`."""
+    """Asks one leader for the start and end offsets of its logs, over `channel`."""
 
     def __init__(self, node_id: int, channel: BrokerChannel) -> None:
         self._node_id = node_id
         self._channel = channel
 
     def fetch(self, topic: str, index: int, leader_epoch: int, done: Callable[[tuple[int, int] | None], None]) -> None:
-        """Call `done((start, end))`, or `done(None)` if the leader does not return them."""
+        """Request a partition's log start and end offsets from the leader.
+
+        Then call `done((start, end))`, or `done(None)` if the leader does not return the offsets.
+        """
 
         def with_end(end: int | None) -> None:
             if end is None:

@@ -1,4 +1,4 @@
-"""Applies partition registrations of the metadata to the partitions that this broker leads."""
+"""Applies each partition's state from the metadata (leader epoch, replicas, ISR) to the partitions led here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Leadership:
         self._min_insync_replicas: dict[str, int] = {}
         """The `min.insync.replicas` of each topic, cached for the duration of one metadata change.
 
-        A single change may affect many partitions of a topic.
+        The cache helps because a single change may affect many partitions of a topic.
         """
 
     def on_metadata_change(self) -> None:

@@ -71,12 +71,12 @@ class LogDirMoves:
         self._moves: dict[TopicPartition, Move] = {}
         self._assigned: set[TopicPartition] = set()
         self._confirmed: dict[TopicPartition, int] = {}
-        """The moves whose target directory is already in the metadata.
+        """The moves whose target directory is already in the metadata, so that only the final swap is left.
 
-        The value counts the checks that could not finish the move because writes were pending.
+        The value counts how often the swap was postponed because writes were pending.
         """
         self._requested: dict[TopicPartition, bytes] = {}
-        """The requested directory ids of replicas that do not exist yet."""
+        """The directory ids that clients have requested for replicas that do not exist on this broker yet."""
         self._timer: Timer | None = None
 
     # -- requests --
@@ -84,8 +84,8 @@ class LogDirMoves:
     def move(self, topic: str, index: int, path: str, topic_id: bytes | None) -> int:
         """Start moving a replica to the directory at `path`, and return an error code.
 
-        `topic_id` is None if this broker does not have the replica yet. The replica will then be created in that
-        directory. If the replica is already being moved to a different directory, that move is cancelled.
+        `topic_id` is None if this broker does not have the replica yet. The replica will then be created in the
+        directory at `path`. If the replica is already being moved to a different directory, that move is cancelled.
         """
         key, path = (topic, index), path.replace(os.sep, "/")
         if len(topic.encode()) + len(f"-{index}") + _SUFFIX_BYTES > _NAME_BYTES_MAX:
@@ -135,7 +135,11 @@ class LogDirMoves:
     # -- following the metadata --
 
     def check_directory(self, topic: str, index: int, directory_id: bytes) -> bool:
-        """Confirm a reported move if the metadata now has its target. Return whether such a move is in progress."""
+        """Check the replica's move against `directory_id`, which is the replica's directory in the metadata.
+
+        If that is the move's target directory, the move can finish. Return whether the replica has a move in progress
+        that was already reported to the controller.
+        """
         key = topic, index
         move = self._moves.get(key)
         if move is None or key not in self._assigned:

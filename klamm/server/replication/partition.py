@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Watcher(Protocol):
-    """A follower's fetch session, which gets the events of this partition."""
+    """The interface through which a partition notifies a follower's fetch session of changes."""
 
     def on_append(self) -> None:
         """Called when the log has new records, to complete a waiting fetch."""
@@ -37,7 +37,7 @@ class Watcher(Protocol):
         ...
 
     def on_displaced(self) -> None:
-        """Called when another session of the same follower takes over the events."""
+        """Called when another fetch session of the same follower replaces this one as the partition's watcher."""
         ...
 
 
@@ -55,7 +55,7 @@ class PartitionContext(Protocol):
     def is_alive(self, replica_id: int) -> bool: ...
 
     def wake_soon(self) -> None:
-        """Schedule a wakeup, for the next event loop iteration, of the requests that wait for appends."""
+        """Schedule a wakeup of the requests that wait for appends. It happens in the next event loop iteration."""
         ...
 
     def broker_epoch(self) -> int:
@@ -68,7 +68,7 @@ class PartitionContext(Protocol):
 
 
 class Partition(Replica):
-    """A partition that this broker leads. `replication` is None with a single replica."""
+    """A partition that this broker leads. `replication` is None if the partition has only one replica."""
 
     __slots__ = (
         "_acks",
@@ -102,8 +102,9 @@ class Partition(Replica):
         replication: Replication | None = None,
         context: PartitionContext | None = None,
     ) -> None:
-        """Create the leader replica. If `replication` is given, it must match the metadata, and `context`
-        is required.
+        """Create the leader replica.
+
+        If `replication` is given, it must match the metadata, and `context` must be given too.
         """
         super().__init__(topic, topic_id, index, log, leader_id, leader_epoch, wake_later)
         log.take_gap()  # followers will copy any gap, so it must not cause a truncation later
@@ -143,8 +144,8 @@ class Partition(Replica):
     ) -> Appended:
         """Append a batch from a producer or coordinator.
 
-        If the result's `written` is not None, the write is still in progress. Until it completes, the buffer must not
-        change and the producer must not get a response.
+        If the result's `written` is not None, the write is still in progress. Until it completes, the caller must not
+        modify `batches` or respond to the producer.
 
         Raises KafkaError with NOT_ENOUGH_REPLICAS if acks is -1 and the ISR is below min.insync.replicas, with
         INVALID_TOPIC_EXCEPTION if a client writes to an internal topic, or with an error from the log. If `at_once` is
@@ -158,7 +159,11 @@ class Partition(Replica):
         return self._appended(appended, len(batches))
 
     def wake_followers(self) -> None:
-        """Wake waiting follower fetches. Call this after an append outside a read event, or followers see it late."""
+        """Wake the waiting fetches of followers.
+
+        This normally happens after the requests from a socket read have been served. Call this after an append that
+        happens at any other time, or followers will get its records late.
+        """
         if self.replication is not None and self._context is not None:
             self._context.wake_soon()
 
@@ -199,9 +204,9 @@ class Partition(Replica):
         return later
 
     def _append_checked(self, batch: memoryview | Exception, now_ms: int, acks: int) -> Appended | Exception:
-        """Append a batch validated on the thread.
+        """Append a batch that a worker thread has validated.
 
-        Leadership, ISR and log may have changed meanwhile, so recheck them.
+        The leadership, the ISR and the log are checked again, because they may have changed during the validation.
         """
         if self._resigned_code:
             return KafkaError(self._resigned_code)
@@ -221,7 +226,7 @@ class Partition(Replica):
             self.wake()
 
     def _advance(self) -> None:
-        """Notify followers that the log has grown. With a single replica, commit everything immediately."""
+        """Notify followers that the log has grown. If there are no followers, advance the high watermark at once."""
         if self.replication is not None:
             for follower in self.followers.values():
                 follower.on_append()
@@ -307,8 +312,8 @@ class Partition(Replica):
     def check_follower(self, replica_id: int, leader_epoch: int) -> None:
         """Raise KafkaError if this broker's metadata does not list `replica_id` as a follower.
 
-        The follower may have newer metadata, so the error is UNKNOWN_LEADER_EPOCH if it sent a `leader_epoch`. If
-        `leader_epoch` is -1, the error is NOT_LEADER_OR_FOLLOWER.
+        If the follower sent a `leader_epoch`, the error is UNKNOWN_LEADER_EPOCH, because the follower may have newer
+        metadata than this broker. If `leader_epoch` is -1, the error is NOT_LEADER_OR_FOLLOWER.
         """
         if self.replication is None or replica_id not in self.replication.followers:
             code = errors.NOT_LEADER_OR_FOLLOWER if leader_epoch < 0 else errors.UNKNOWN_LEADER_EPOCH
@@ -337,7 +342,7 @@ class Partition(Replica):
             self.check_low_watermark()
 
     def check_isr(self) -> None:
-        """Remove lagging replicas from the ISR. Called every half `replica.lag.time.max.ms`."""
+        """Remove lagging replicas from the ISR. This is called twice per `replica.lag.time.max.ms`."""
         replication, context = self.replication, self._context
         if replication is None or context is None:
             return
@@ -393,9 +398,9 @@ class Partition(Replica):
         self.check_low_watermark()
 
     def check_low_watermark(self) -> None:
-        """Complete the `when_deleted` calls that are satisfied.
+        """Run the `when_deleted` callbacks whose records all live replicas have now deleted.
 
-        Called when a start offset advances or a replica dies.
+        This is called when a replica's log start offset advances, or when a replica dies.
         """
         if not self._low_waiters:
             return
@@ -407,7 +412,7 @@ class Partition(Replica):
 
     @property
     def low_watermark(self) -> int:
-        """The lowest log start of all live replicas."""
+        """The lowest log start offset among the live replicas."""
         if self.replication is None or self._context is None:
             return self.log.log_start_offset
         return self.replication.low_watermark(self.log.log_start_offset, self._context.is_alive)

@@ -35,7 +35,7 @@ _BEFORE_THE_LOG: Final = frozenset(
         errors.INVALID_TOPIC_EXCEPTION,
     }
 )
-"""Errors for which Kafka's response has no log start offset."""
+"""The errors that occur before a batch reaches the log. As in Kafka, their response has no log start offset."""
 
 
 _ORDINARY: Final = frozenset(
@@ -87,8 +87,9 @@ def must_wait(partition: Partition, appended: Appended, acks: int) -> bool:
 class PendingProduce:
     """A Produce request whose response is delayed until all its partitions have a result.
 
-    `respond()` then returns the response or raises. `wake()` wakes the fetches that wait for the appended records,
-    which normally happens at the end of a read event.
+    The callback `respond()` then returns the response or raises. The callback `wake()` wakes the fetches that wait for
+    the appended records. It is needed for appends that finish late, because fetches are normally woken right after the
+    requests from a socket read have been served.
     """
 
     __slots__ = (
@@ -137,7 +138,10 @@ class PendingProduce:
         return self.reply
 
     def _continue(self) -> None:
-        """Respond if all results are complete. The timeout starts after the last append, as in Kafka."""
+        """Respond if all results are complete.
+
+        Otherwise start the timeout, but as in Kafka only once all batches have been appended.
+        """
         if self._clock is None:
             return
         if not self._incomplete:

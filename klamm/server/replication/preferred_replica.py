@@ -16,8 +16,8 @@ def preferred_replica(
 ) -> int:
     """Return the broker in `rack_id` to read from, or NO_PREFERENCE to read from the leader.
 
-    A leader in that rack always wins. Otherwise the choice is the in-sync replica with the highest end offset among
-    those that have `fetch_offset`.
+    The leader is always chosen if it is in that rack. Otherwise the candidates are the in-sync replicas in the rack
+    that have `fetch_offset`, and the one with the highest end offset is chosen.
     """
     replication = partition.replication
     if replication is None or image is None or not rack_id:

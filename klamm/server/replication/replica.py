@@ -16,7 +16,10 @@ log = logging.getLogger(__name__)
 
 
 class Wakeable(Protocol):
-    """An object with waiting requests, such as a replica. It is woken once for all changes in a read event."""
+    """An object that requests can wait on, such as a replica.
+
+    It is woken only once for all the changes that the requests from one socket read have caused.
+    """
 
     def wake(self) -> None: ...
 
@@ -57,8 +60,9 @@ class Replica:
         """The callbacks of waiting fetches in arrival order. They are called when the high watermark advances."""
         self._wake_later = wake_later
         self.fetch_count = self.failed_fetch_count = self.bytes_out = 0
-        """The numbers of consumer fetches, failed fetches and fetched bytes since this replica took its
-        current role.
+        """The numbers of consumer fetches, failed fetches and fetched bytes.
+
+        They count from the time when this replica became a leader or a follower.
         """
 
     def check_epoch(self, current_leader_epoch: int) -> int:

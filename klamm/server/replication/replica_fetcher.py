@@ -1,7 +1,7 @@
-"""A fetcher of the partitions that one broker leads: one connection, one request at a time.
+"""Fetches the partitions that one other broker leads, over one connection and with one request at a time.
 
-The leader's fetch session remembers the partitions and positions (KIP-227); a request has only what has changed since
-the last one. `fetched_partition.py` applies the responses to the logs.
+The leader's fetch session remembers the partitions and their positions (KIP-227), so a request lists only what has
+changed since the last request. `fetched_partition.py` applies the responses to the logs.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class FetcherDependencies(NamedTuple):
     fetch_version: Callable[[], int]
     quota: ReplicationQuota
     read_done: Callable[[], None]
-    """Called after each response: wakes requests that wait for the fetched records."""
+    """A callback that runs after each Fetch response. It wakes the requests that wait for the fetched records."""
 
 
 class ReplicaFetcher:
@@ -79,7 +79,7 @@ class ReplicaFetcher:
         self._offsets = LeaderOffsets(dependencies.node_id, self._channel)
         self._partitions: dict[Key, FetchedPartition] = {}
         self._changed: dict[Key, FetchedPartition] = {}
-        """Partitions whose position is not in the fetch session yet."""
+        """The partitions whose current fetch position has not been sent to the leader's fetch session yet."""
         self._forgotten: dict[Key, None] = {}
         """Partitions to remove from the fetch session."""
         self._session_id = self._session_epoch = 0
@@ -98,7 +98,7 @@ class ReplicaFetcher:
         return [fetched.partition for fetched in self._partitions.values()]
 
     def add(self, partition: FollowedPartition, failures: int = 0) -> None:
-        """Start fetching `partition`, or start again in its current leader epoch."""
+        """Start fetching `partition`. If it is already being fetched, start again in its current leader epoch."""
         fetched = FetchedPartition(partition, failures)
         self.remove(fetched.key)
         self._partitions[fetched.key] = fetched
@@ -115,7 +115,7 @@ class ReplicaFetcher:
             pending.then(partial(self._start_again, fetched))
 
     def _start_again(self, fetched: FetchedPartition, error: Exception | None) -> None:
-        """Restart `fetched` now that the write or fsync that it was waiting for has completed."""
+        """Resume fetching a partition, now that the write or fsync that it was waiting for has completed."""
         if self._partitions.get(fetched.key) is not fetched:
             return
         if error is None:
@@ -148,7 +148,7 @@ class ReplicaFetcher:
     # -- requests --
 
     def wake(self) -> None:
-        """Send the next request, unless one is in flight or a write or backoff must end first."""
+        """Send the next Fetch request, unless a request, a write or a retry backoff is still in progress."""
         if self._is_in_flight or self._writes or self._is_closed or self._retry_timer is not None:
             return
         self._throttle()
@@ -365,7 +365,7 @@ class ReplicaFetcher:
         self.wake()
 
     def _throttle(self) -> None:
-        """Delay throttled replicas that are not in sync while `follower.replication.throttled.rate` is exceeded."""
+        """If `follower.replication.throttled.rate` is exceeded, delay the throttled replicas that are out of sync."""
         quota = self._dependencies.quota
         if quota.rate_max == float("inf") or not quota.is_exceeded():
             return

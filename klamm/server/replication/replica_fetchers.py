@@ -25,11 +25,11 @@ class ReplicaFetchers:
 
     @property
     def requests(self) -> dict[str, int]:
-        """The number of requests by fetcher."""
+        """The number of Fetch requests that each fetcher has sent, keyed by "leader id/fetcher number"."""
         return {f"{leader_id}/{number}": each.requests for (leader_id, number), each in self._fetchers.items()}
 
     def follow(self, partition: FollowedPartition) -> None:
-        """Fetch `partition` from its current leader, and from no other."""
+        """Fetch `partition` from its current leader, and stop fetching it from any earlier leader."""
         key = partition.topic_id, partition.index
         number = (java_hash(partition.topic) * 31 + partition.index) % self._per_leader
         fetcher_id = partition.leader_id, number
@@ -42,7 +42,10 @@ class ReplicaFetchers:
         fetcher.add(partition)
 
     def resize(self, fetchers_per_leader: int) -> None:
-        """Apply `num.replica.fetchers`. A change distributes all partitions again."""
+        """Apply `num.replica.fetchers`.
+
+        If the value has changed, all partitions are redistributed among the fetchers.
+        """
         if fetchers_per_leader == self._per_leader:
             return
         followed = [partition for fetcher in self._fetchers.values() for partition in fetcher.followed]

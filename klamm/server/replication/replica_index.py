@@ -64,10 +64,10 @@ class ReplicaIndex:
         return (topic, index) in self._led_by_name
 
     def at_epoch(self, topic: str, index: int, leader_epoch: int) -> Partition:
-        """Return a partition that this broker leads in the given epoch. An epoch of -1 matches any.
+        """Return a partition that this broker leads in the given leader epoch. An epoch of -1 matches any epoch.
 
-        Raises KafkaError as `get` does, or with FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH. The epoch is checked
-        first, even on a follower.
+        Raises KafkaError with FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the epoch does not match, even if this
+        broker is only a follower. Otherwise it raises the same errors as `get`.
         """
         partition = self._led_by_name.get((topic, index))
         replica = partition or self._followed_by_name.get((topic, index))
@@ -78,7 +78,10 @@ class ReplicaIndex:
         return partition
 
     def by_id(self, topic_id: bytes, index: int) -> Partition:
-        """Return a partition that this broker leads, by topic id. Raises KafkaError like `get`, or UNKNOWN_TOPIC_ID."""
+        """Return a partition that this broker leads, by topic id.
+
+        Raises KafkaError with the same error codes as `get`, or with UNKNOWN_TOPIC_ID.
+        """
         partition = self._led_by_id.get((topic_id, index))
         if partition is None:
             raise KafkaError(self._error_by_id(topic_id, index))

@@ -40,11 +40,11 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
 _PARTITIONS_PER_STEP: Final = 8
-"""How many partitions are processed per step when each takes only a few microseconds."""
+"""The number of partitions to process between two yields to the event loop, for work of microseconds per partition."""
 
 
 class Replicas(ReplicaIndex):
-    """All replicas on this broker. Without `ReplicationDependencies`, it does not replicate with other brokers."""
+    """All replicas on this broker. If `dependencies` is None, nothing is replicated to or from other brokers."""
 
     def __init__(
         self, node_id: int, log_dirs: LogDirs, settings: Settings, dependencies: ReplicationDependencies | None = None
@@ -59,7 +59,7 @@ class Replicas(ReplicaIndex):
         self._applied_offset = -1
         self._listeners: list[Callable[[Partition, bool], None]] = []
         self._unopened: set[TopicIdPartition] = set()
-        """Partitions whose log could not be opened yet, because of the open file limit or a file in use."""
+        """The partitions whose log cannot be opened yet, because too many files are open or a file is in use."""
         self._refilling: set[TopicIdPartition] = set()
         """The lost replicas that are being refetched into a new log.
 
@@ -69,7 +69,10 @@ class Replicas(ReplicaIndex):
         self._awaited: dict[tuple[bytes, int], Reply[None]] = {}
         """Replies that resolve when this broker starts leading a partition, by (topic id, partition)."""
         self.report_directory: Callable[[bytes, int, bytes], None] = lambda _topic_id, _index, _directory_id: None
-        """Called with (topic id, partition, directory id) of a replica whose directory differs from the metadata."""
+        """A callback that reports a replica's directory to the controller if the metadata has a different directory.
+
+        It is called with (topic id, partition, directory id).
+        """
         self.moves = LogDirMoves(
             log_dirs,
             log_dirs.runtime.clock,
@@ -143,7 +146,11 @@ class Replicas(ReplicaIndex):
         return reply
 
     def is_behind(self, image: MetadataImage) -> bool:
-        """Return whether the replicas may not have applied `image` yet. Other code can see an image before they do."""
+        """Return whether the replicas may not have applied `image` yet.
+
+        That can happen because they apply large changes over several event loop iterations, while other code already
+        sees the new image.
+        """
         return not self._lane.is_idle or self.image is None or self.image.offset < image.offset
 
     def leading(self, image: MetadataImage, topics: Iterable[TopicImage]) -> Work[None]:
@@ -172,7 +179,7 @@ class Replicas(ReplicaIndex):
     def _update(
         self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration
     ) -> Iterator[Reply[None] | None]:
-        """Lead or follow a partition, according to its registration."""
+        """Make this broker the partition's leader or a follower, according to the partition's state in the metadata."""
         key = tp.topic_id, tp.partition_id
         if key not in self._led_by_id and key not in self._followed_by_id:
             while (deletion := self._log_dirs.settling(tp.name, tp.partition_id)) is not None:
@@ -188,7 +195,10 @@ class Replicas(ReplicaIndex):
         yield None
 
     def _guarded(self, name: str, work: Callable[[], object]) -> None:
-        """Run `work` for one partition or topic, and log any error so that the others still get the metadata change."""
+        """Run `work` for one partition or topic.
+
+        An error is only logged, so that the other partitions and topics still get the metadata change.
+        """
         try:
             work()
         except KafkaError as error:
@@ -220,7 +230,10 @@ class Replicas(ReplicaIndex):
         self.read_done()
 
     def _on_brokers_changed(self) -> Iterator[None]:
-        """Recheck high watermarks and DeleteRecords requests, which do not wait for fenced brokers."""
+        """Recheck the high watermarks and pending DeleteRecords requests after a change to the brokers.
+
+        They may be able to advance now, because they do not wait for fenced brokers.
+        """
         for number, partition in enumerate(list(self)):
             if partition.replication is not None:
                 self._guarded(f"{partition.topic}-{partition.index}", partition.advance)
@@ -393,7 +406,7 @@ class Replicas(ReplicaIndex):
     # -- log directories --
 
     def _check_directory(self, tp: TopicIdPartition, registration: PartitionRegistration) -> None:
-        """Report the actual directory of the replica if the metadata has another one."""
+        """Report the replica's actual directory to the controller, if the metadata has a different directory for it."""
         if self._refilling and tp in self._refilling:
             if self._node_id not in (*registration.isr, *registration.elr):
                 return
@@ -407,7 +420,7 @@ class Replicas(ReplicaIndex):
             self.report_directory(tp.topic_id, tp.partition_id, actual)
 
     def move(self, topic: str, index: int, path: str) -> int:
-        """Move a replica to the log directory at `path` while it is in use. Returns an error code."""
+        """Move a replica to the log directory at `path` without taking the replica offline. Returns an error code."""
         key = topic, index
         if key in self._offline:
             return errors.KAFKA_STORAGE_ERROR

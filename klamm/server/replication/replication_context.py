@@ -1,6 +1,7 @@
 """State shared by all replicas of a broker: other brokers' status, ISR changes, fetchers, throttles and wakeups.
 
-Without `ReplicationDependencies`, the broker sends no requests, which is enough for single-replica partitions.
+If no `ReplicationDependencies` are given, the broker sends no requests to other nodes. That is enough for
+single-replica partitions.
 """
 
 from __future__ import annotations
@@ -74,8 +75,9 @@ class ReplicationContext:
         """The throttle for moves between log directories; it applies to all replicas."""
         self._isr_changes: AlterPartitionManager | None = None
         self._fetchers: ReplicaFetchers | None = None
-        """The replica fetchers. Like `_isr_changes`, they are created on first use, as a single broker
-        needs neither.
+        """The replica fetchers, or None until they are first needed.
+
+        They and `_isr_changes` are created lazily, because a single broker needs neither.
         """
         self._timer: Timer | None = None
         self._is_closed = False
@@ -156,7 +158,7 @@ class ReplicationContext:
     # -- time and wakeups --
 
     def every_half_lag(self, work: Callable[[], None]) -> None:
-        """Call `work` every half `replica.lag.time.max.ms`, the interval of Kafka's ISR checks."""
+        """Call `work` twice per `replica.lag.time.max.ms`, which is how often Kafka checks the ISR."""
 
         def run() -> None:
             self._timer = self.clock.call_later(self.lag_max_ms / 2, run)
@@ -169,11 +171,15 @@ class ReplicationContext:
         return self.clock.monotonic_ms()
 
     def wake_later(self, waiting: Wakeable) -> None:
-        """Wake `waiting` with the next `read_done`."""
+        """Add `waiting` to the objects that the next call to `read_done` wakes."""
         self._to_wake.append(waiting)
 
     def wake_soon(self) -> None:
-        """Call `read_done` in the next event loop iteration, for changes made outside a read event."""
+        """Call `read_done` in the next event loop iteration.
+
+        This is needed for changes that are not caused by a socket read, because `read_done` normally runs only after
+        such a read.
+        """
         if self._to_wake and not self._wakes_soon:
             self._wakes_soon = True
             self.clock.call_soon(self._wake)
@@ -183,7 +189,10 @@ class ReplicationContext:
         self.read_done()
 
     def read_done(self) -> None:
-        """Wake the requests that wait for partitions that have changed. Called at the end of each read event."""
+        """Wake the requests that wait for partitions that have changed.
+
+        This is called each time the requests from one socket read have been served.
+        """
         while self._to_wake:
             to_wake, self._to_wake[:] = list(self._to_wake), []
             for waiting in to_wake:

@@ -36,15 +36,18 @@ class TransactionOperation(Enum):
     """What the broker asks the coordinator to do, which depends on the version of the client's request."""
 
     VERIFY = auto()
-    """Only verify. The client adds its partitions itself, and does not know TRANSACTION_ABORTABLE."""
+    """Only verify that the partition is in the transaction.
+
+    This is for clients that add their partitions themselves, and do not know the error TRANSACTION_ABORTABLE.
+    """
     VERIFY_OR_ABORT = auto()
-    """Only verify, for a client that knows TRANSACTION_ABORTABLE."""
+    """Only verify that the partition is in the transaction, for a client that knows TRANSACTION_ABORTABLE."""
     ADD = auto()
-    """Transaction version 2: the broker adds the partition for the client."""
+    """Add the partition to the transaction on the client's behalf. This is used with transaction version 2."""
 
 
 class _Transaction:
-    """The queued queries for one transaction's partitions. Each reply resolves with an error code."""
+    """The queued queries to verify or add the partitions of one transaction. Each reply resolves with an error code."""
 
     __slots__ = ("operation", "partitions", "producer")
 

@@ -1,6 +1,7 @@
 """Verifies with the coordinator that a partition is in a transaction before the first batch is appended (KIP-890).
 
-That batch waits for the result, and later batches of the same producer queue behind it. Other batches are not affected.
+The first batch waits for the result, and later batches of the same producer queue behind it. Batches of other producers
+are not affected.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ class TransactionVerification:
     ) -> Reply[int] | None:
         """Verify that `producer` (id, epoch, first sequence number) may begin a transaction in a partition.
 
-        Returns None if it may append now, or else a reply that resolves with an error code.
+        Returns None if the producer may append now, and otherwise a reply that resolves with an error code.
         """
         producer_id, epoch, sequence = producer
         adds = operation is TransactionOperation.ADD
@@ -129,9 +130,9 @@ class TransactionVerification:
         batch: memoryview,
         acks: int,
     ) -> Appended | Reply[Appended]:
-        """Verify a client's transactional batch, then append it as `Partition.produce` does.
+        """Verify a client's transactional batch, and then append it with `Partition.produce`.
 
-        Errors, including NotVerified, are raised as KafkaError or resolve the reply.
+        An error is a KafkaError, such as NotVerified. It is either raised, or delivered through the returned reply.
         """
         producer = _producer(batch)
         key = partition.topic_id, partition.index, producer[0]
@@ -174,7 +175,10 @@ class TransactionVerification:
         del self._queues[key]
 
     def _ask_again(self, key: _Key, begun_ms: float) -> None:
-        """Verify the first waiting batch, which may have to wait again."""
+        """Ask the coordinator again to verify the first batch in the queue `key`.
+
+        The batch may then have to wait again.
+        """
         first = self._queues[key][0]
         epoch = first.producer[1]
         try:
@@ -219,7 +223,10 @@ def _producer(batch: memoryview) -> tuple[int, int, int]:
 
 
 def _refusal(code: int, operation: TransactionOperation) -> NotVerified:
-    """Translate a coordinator error for a Produce response. Old clients do not retry all coordinator errors."""
+    """Translate a transaction coordinator's error for a Produce response.
+
+    Retriable coordinator errors become NOT_ENOUGH_REPLICAS, because old clients do not retry all of them.
+    """
     if code == errors.INVALID_TXN_STATE:
         return NotVerified(code, "Partition was not added to the transaction")
     if code in _TO_RETRY or (code == errors.CONCURRENT_TRANSACTIONS and operation is not TransactionOperation.ADD):

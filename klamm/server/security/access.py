@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class AccessCheck(NamedTuple):
-    """One permission that a request needs. Without it, the request or the affected element is denied."""
+    """One permission that a request needs. If the client lacks it, the request or the affected element is denied."""
 
     operation: Operation
     type: ResourceType | None
@@ -29,7 +29,10 @@ class AccessCheck(NamedTuple):
     Array elements are checked individually, and each denied element gets its own error.
     """
     listed: str = ""
-    """The response array that lists all resources when the request names none. Denied resources are left out."""
+    """The name of the response array that lists all resources if the request names none.
+
+    Resources that the client may not see are removed from that array.
+    """
     instead: tuple[Operation, ResourceType] | None = None
     """An alternative permission that also passes the check.
 
@@ -40,9 +43,12 @@ class AccessCheck(NamedTuple):
     is_for_new: bool = False
     """Whether the permission is needed only for topics that do not exist yet."""
     on_refusal: Callable[[Any], None] | None = None
-    """Called with the request if some of its elements are refused."""
+    """A callback that gets the request if some of its elements are denied, or None."""
     hide: Callable[[Authorizer, RequestContext, Any], None] | None = None
-    """Removes what the client may not see from the response. It is called even if this check denied nothing."""
+    """A callback that removes from the response what the client may not see, or None.
+
+    It is called even if this check denied nothing.
+    """
 
 
 Access = tuple[AccessCheck, ...]

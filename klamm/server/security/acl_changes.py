@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 class AclChanges(Service):
     """Closes consumers' fetch sessions when ACLs change, so that their topics are authorized again.
 
-    A topic is authorized only when a request names it, and requests within a session omit unchanged topics.
+    This is needed because a topic is authorized only when a request names it, and requests within a session omit
+    unchanged topics.
     """
 
     def __init__(self, broker: Broker) -> None:

@@ -24,7 +24,7 @@ _IMPLIED: Final = {
     Operation.ALTER: Operation.DESCRIBE,
     Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
 }
-"""The implied operations. For example, an ACL that allows Read also allows Describe."""
+"""Maps an operation to the operation that it implies. For example, an ACL that allows Read also allows Describe."""
 
 
 class AclRule(NamedTuple):
@@ -73,7 +73,10 @@ class AclIndex:
         return self._literal if acl.pattern_type == LITERAL else self._prefixed
 
     def decide(self, principal: str, host: str, operation: int, resource: Resource) -> bool | None:
-        """Return whether a principal may perform an operation, or None if no ACL matches the resource. Deny wins."""
+        """Return whether a principal may perform an operation, or None if no ACL matches the resource.
+
+        An ACL that denies the operation takes precedence over one that allows it.
+        """
         is_allowed = None
         for rules in self._about(resource):
             is_allowed = is_allowed or False
@@ -85,9 +88,9 @@ class AclIndex:
         return is_allowed
 
     def allows_any(self, principal: str, host: str, operation: int, resource_type: ResourceType) -> bool:
-        """Return whether an operation is allowed on any possible resource of a type.
+        """Return whether an operation is allowed on at least one resource of a type, even one that does not exist.
 
-        Implied operations do not count.
+        Only the operations that an ACL names count, not the operations that they imply.
         """
         literal = list(self._names(self._literal, principal, host, operation, resource_type))
         denied = {name for name, is_denial in literal if is_denial}

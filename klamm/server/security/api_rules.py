@@ -28,9 +28,9 @@ def _is_from_consumer(broker: Broker, fetch: Any) -> bool:
 
 
 def _without_session(fetch: Any) -> None:
-    """Make a fetch with denied topics sessionless, so that the client lists all topics in every request.
+    """Turn a fetch that has denied topics into a sessionless fetch, so that the client lists all topics every time.
 
-    A session would drop the denied topics, and never read them again even if access is granted later.
+    A fetch session would drop the denied topics, and would never read them again even if access is granted later.
     """
     if fetch.session_epoch > 0:
         raise KafkaError(errors.FETCH_SESSION_ID_NOT_FOUND)

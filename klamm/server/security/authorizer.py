@@ -44,7 +44,7 @@ _ELEMENTS_PER_STEP: Final = 128
 
 
 class _Refused(NamedTuple):
-    """The denied elements of one request array, which were withheld from the handler."""
+    """The denied elements of one array in a request. They are not passed to the handler."""
 
     check: AccessCheck
     place: int
@@ -56,10 +56,10 @@ class _Refused(NamedTuple):
 
 
 class _OperationFields(NamedTuple):
-    """Fields of a response with the authorized operations of resources (KIP-430)."""
+    """Describes where a response has its authorized-operations bit masks (KIP-430)."""
 
     array: str
-    """The array whose elements have the field, or "" if it is a top-level field."""
+    """The name of the array whose elements each have a bit mask, or "" if the mask is a top-level field."""
     name: str
     type: ResourceType
 
@@ -238,7 +238,7 @@ class Authorization:
     # -- the response
 
     def _leave_out(self, check: AccessCheck, outer_index: int, response: Any) -> Work[Any]:
-        """Return the response without the listed resources that the client may not see."""
+        """Remove the resources that the client may not see from the response's listing, and return the response."""
         outer, _, name = check.listed.rpartition(".")
         holder = getattr(response, outer)[outer_index] if outer else response
         if any(type(row) is bytes for row in getattr(holder, name)):

@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 
 
 class ListenerGuard:
-    """A listener's TLS and SASL setup. Only the key store and trust store follow later config changes."""
+    """A listener's TLS and SASL setup. Of these settings, only the key store and trust store can change later."""
 
     def __init__(self, broker: Broker, settings: ListenerSettings) -> None:
         """Set up TLS and SASL from a listener's settings. Raises ConfigError."""

@@ -40,14 +40,17 @@ class HttpAccess:
     """Authenticates and authorizes requests on all HTTP ports of a node. Raises ConfigError for invalid settings."""
 
     def __init__(self, broker: Broker, node_secret: str = "") -> None:
-        """Set up access control. `node_secret` is the secret that all nodes share, or "" if there is none."""
+        """Set up access control. `node_secret` is the secret with which nodes authenticate to each other, or ""."""
         listener = http_listener(broker.config)
         self._broker, self._node_secret = broker, node_secret
         self._streams: dict[StreamedBody, Callable[[], str | None]] = {}
-        """The open streaming responses, each with a function that returns a reason to end it, or None."""
+        """The open streaming responses.
+
+        Each maps to a function that returns why the stream must end, or None if it may continue.
+        """
         self._session_ms = 0
         self.description = f", protected like the listener {listener.name}"
-        """A suffix for the log line that announces a service."""
+        """A description of the access control, which is appended to the log line that announces an HTTP service."""
         self._mechanisms: dict[str, Mechanism] = {}
         self._passwords: Passwords | None = None
         self.asks_users = requires_authentication(broker.config, listener)
@@ -69,7 +72,11 @@ class HttpAccess:
     # -- authentication
 
     def identify(self, request: Request, following: Handler) -> Response | Reply[Response]:
-        """Authenticate a request and pass it to `following` with its principal, or reject it. This is middleware."""
+        """Authenticate a request, as HTTP middleware.
+
+        On success, the request is passed to the next handler, `following`, with its principal filled in. Otherwise the
+        request is rejected.
+        """
         if self._is_from_node(request):
             return following(request._replace(principal=NODE_PRINCIPAL))
         if self._passwords is None:
@@ -113,7 +120,10 @@ class HttpAccess:
         return later
 
     def _is_from_node(self, request: Request) -> bool:
-        """Return whether the request has the node secret. The sending node has then already authorized its user."""
+        """Return whether the request comes from another node, which it proves by sending the nodes' shared secret.
+
+        If so, that node has already authorized the user.
+        """
         secret = request.headers.get(_NODE_HEADER, "")
         return bool(self._node_secret) and hmac.compare_digest(secret.encode(), self._node_secret.encode())
 
@@ -228,7 +238,10 @@ def _exchange(mechanism: Mechanism, message: bytes) -> str | Reply[str | None] |
 
 
 class Passwords:
-    """Checks passwords against SCRAM credentials. That takes milliseconds on a thread, so successes are cached."""
+    """Checks passwords against SCRAM credentials.
+
+    Successful checks are cached, because a check takes milliseconds on a worker thread.
+    """
 
     def __init__(self, broker: Broker, mechanisms: list[int]) -> None:
         self._broker, self._mechanisms = broker, mechanisms

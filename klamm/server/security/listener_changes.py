@@ -1,7 +1,8 @@
 """Validates changes to a running broker's TLS and SASL settings, before they are forwarded to the controller.
 
 An open listener accepts a new key store or trust store, subject to Kafka's checks. Its other settings cannot change.
-Kafka accepts and ignores such a change, whereas klamm rejects it, unless the setting has no effect in klamm anyway.
+Kafka accepts a change to those settings and ignores it. klamm rejects the change, unless the setting has no effect in
+klamm anyway.
 """
 
 from __future__ import annotations
@@ -39,7 +40,10 @@ _FLIGHTS_MAX: Final = 5
 
 
 def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
-    """Validate `changed`, the configuration including dynamic settings after the change. Raises ConfigError."""
+    """Validate a change to the listeners' TLS and SASL settings. Raises ConfigError.
+
+    `changed` is the broker's configuration after the change, including the dynamic settings.
+    """
     before, after = broker.setting_texts(), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
     for warning in ignored_forms(changed):

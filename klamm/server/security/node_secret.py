@@ -1,4 +1,7 @@
-"""The shared secret with which nodes authenticate to each other on listeners that klamm, not the user, has set up."""
+"""The shared secret with which nodes authenticate to each other.
+
+It is used on the listeners that klamm sets up itself, not on those that the user configures.
+"""
 
 from __future__ import annotations
 
@@ -42,14 +45,17 @@ def new_secret(entropy: Entropy) -> str:
 
 
 def node_login(secret: str) -> SaslLogin:
-    """Return the login for listeners that `only_for_nodes` has set up."""
+    """Return the SASL login with which a node connects to the node-only listeners (see `only_for_nodes`)."""
     from klamm.client.sasl_login import SaslLogin
 
     return SaslLogin("PLAIN", NODE_USER, secret)
 
 
 def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Return overrides for `given` that restrict the named listeners to nodes, and make nodes super users."""
+    """Return the settings that restrict `listeners` to the cluster's nodes, and make the nodes super users.
+
+    These settings override the user's settings, `given`.
+    """
     login = jaas_config("PLAIN", {"username": NODE_USER, "password": secret, f"user_{NODE_USER}": secret})
     protocols = split_protocol_map(given.get(PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)))
     kept = [f"{name}:{protocol}" for name, protocol in protocols.items() if name not in listeners]
@@ -66,9 +72,10 @@ def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, 
 
 
 def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """Return overrides for `given` that let nodes form a quorum when ACLs are enabled but nodes have no logins.
+    """Return the settings that let nodes form a quorum when ACLs are enabled but the nodes do not authenticate.
 
-    The overrides are needed because a controller serves only super users until it has loaded the ACLs from the quorum.
+    These settings override the user's settings, `given`. They are needed because a controller serves only super users
+    until it has loaded the ACLs from the quorum.
     """
     authorizer = authorizer_settings(given)
     is_secured = split_protocol_map(given.get(PROTOCOL_MAP, "")).get(CONTROLLER) in PROTECTED
@@ -78,7 +85,7 @@ def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
 
 
 def is_for_nodes(config: BrokerConfig, listener: str) -> bool:
-    """Return whether a listener was set up by `only_for_nodes`."""
+    """Return whether klamm has restricted a listener to the cluster's nodes (see `only_for_nodes`)."""
     return f'username="{NODE_USER}"' in config.static.get(_login_setting(listener), "")
 
 

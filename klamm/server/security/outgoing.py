@@ -111,7 +111,10 @@ def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, m
 
 
 def _token_settings(settings: ListenerSettings) -> dict[str, str]:
-    """Return the token issuer settings, or {} for unsecured tokens, which are Kafka's default. Raises ConfigError."""
+    """Return the settings for the OAuth token issuer. Raises ConfigError.
+
+    The result is empty if the listener uses unsecured tokens, which are Kafka's default.
+    """
     from klamm.server.security.sasl.token_login import KEYS, URL
 
     handler = settings.get(LOGIN_HANDLER)

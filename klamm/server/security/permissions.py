@@ -75,7 +75,7 @@ def authorizer_of(broker: Broker) -> Authorizer | None:
 
 
 def log_denial(context: RequestContext, operation: Operation, resource: Resource) -> None:
-    """Log a denied request in the format of Kafka's authorizer log, which is what people search for."""
+    """Log a denied request. The line has the format of Kafka's authorizer log, so that searches for it still work."""
     if log.isEnabledFor(logging.INFO):
         log.info(
             "Principal = %s is Denied operation = %s from host = %s on resource = %s:LITERAL:%s for request = %s",

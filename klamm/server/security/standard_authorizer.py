@@ -34,9 +34,9 @@ class StandardAuthorizer:
     ) -> None:
         """Create the authorizer.
 
-        `acls` returns the current ACLs, or None until the node has loaded them. While it returns None, all clients but
-        super users get a KafkaError. If `allows_without_rules` is true, everyone may access resources that have no
-        ACLs.
+        The callback `acls` returns the current ACLs, or None until the node has loaded them. Until then, every client
+        that is not a super user gets a KafkaError. If `allows_without_rules` is true, everyone may access resources
+        that have no ACLs.
         """
         self._too_early: set[str] = set()
         self._acls, self._super_users, self._default = acls, frozenset(super_users), allows_without_rules

@@ -24,7 +24,10 @@ NO_TIME: Final = -1
 
 
 def may_use_tokens(context: RequestContext) -> bool:
-    """Return whether the client has authenticated, and not with a delegation token."""
+    """Return whether the client may manage delegation tokens.
+
+    The client must be authenticated, and must not have used a delegation token to authenticate.
+    """
     return context.principal != ANONYMOUS and not context.is_token
 
 
@@ -33,7 +36,7 @@ def change_expiry(
 ) -> Work[tuple[int, int]]:
     """Renew or expire a token on the controller, and return (error code, new expiry time).
 
-    `decide` is called with the current time.
+    The callback `decide` gets the current time, and returns the controller's decision about the token.
     """
     if not may_use_tokens(context):
         return errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, NO_TIME

@@ -1,4 +1,4 @@
-"""Topic authorization for handlers whose topics the declarative rules in the API table cannot reach."""
+"""Lets handlers authorize topics themselves, where the declarative rules in the API table cannot find the topics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 def refused_topics(
     broker: Broker, context: RequestContext, operation: Operation, names: Collection[str]
 ) -> Collection[str]:
-    """Return the topics in `names` on which the client lacks the permission, in the same order."""
+    """Return the topics in `names` on which the client may not perform `operation`, in their original order."""
     authorizer = authorizer_of(broker)
     if authorizer is None or not names:
         return ()
@@ -26,7 +26,10 @@ def refused_topics(
 def denied_topics(
     broker: Broker, context: RequestContext, operation: Operation, names: Collection[str]
 ) -> Collection[str]:
-    """Do what `refused_topics` does, and log each denial. Use this for topics that the client gets an error for."""
+    """Return the topics in `names` on which the client may not perform `operation`, and log each denial.
+
+    Use this instead of `refused_topics` if the client gets an error for these topics.
+    """
     denied = refused_topics(broker, context, operation, names)
     for name in denied:
         log_denial(context, operation, _topic(name))
@@ -34,7 +37,7 @@ def denied_topics(
 
 
 def uncreatable_topics(broker: Broker, context: RequestContext, names: Collection[str]) -> Collection[str]:
-    """Return the topics that the client may not create. Create permission on the cluster covers all topics."""
+    """Return the topics that the client may not create. The Create permission on the cluster allows all topics."""
     authorizer = authorizer_of(broker)
     if authorizer is None or not authorizer.refused(context, Operation.CREATE, (CLUSTER,)):
         return ()

@@ -1,7 +1,9 @@
 """Decides which of the fetched records a member acquires (KIP-932), and how they are grouped into delivery batches.
 
-As in Kafka, offsets that compaction has removed before the first fetched batch are skipped. Later removed offsets are
-acquired and counted like records, and members acknowledge them as gaps.
+A delivery batch is a range of records that are first acquired together.
+
+Compaction can leave offsets without records. As in Kafka, such offsets are skipped if they come before the first
+fetched batch. If they come later, they are acquired and counted like records, and members acknowledge them as gaps.
 """
 
 from __future__ import annotations
@@ -28,20 +30,20 @@ class FetchedBatch(NamedTuple):
     start: int
     end: int
     is_aborted: bool = False
-    """Whether it belongs to an aborted transaction. This is set only for read_committed groups."""
+    """Whether the batch belongs to an aborted transaction. This is set only for read_committed groups."""
 
 
 class AcquireLimits(NamedTuple):
     """The limits on what a member acquires in one fetch, and the deadline of its locks."""
 
     max_records: int
-    """The record limit. Unless `is_strict`, the last record batch may exceed it."""
+    """The maximum number of records to acquire. Unless `is_strict` is true, the last record batch may exceed it."""
     batch_size: int
     """The number of records after which a new delivery batch begins."""
     is_strict: bool
     """Whether `max_records` is a hard limit (KIP-1206)."""
     max_locks: int
-    """No new records are acquired while this many are in flight."""
+    """The maximum number of records in flight. No new records are acquired once it is reached."""
     delivery_limit: int
     deadline_ms: float
 
@@ -55,7 +57,10 @@ class Acquired(NamedTuple):
 
 
 def last_needed(delivery: Delivery, first_offset: int, limits: AcquireLimits) -> int:
-    """Return the last offset that `acquire` needs to have read, if the first batch begins at `first_offset`."""
+    """Return the offset up to which the caller must read the log before it calls `acquire`.
+
+    `first_offset` is the base offset of the first batch that was read.
+    """
     room = _room(delivery, limits)
     for span in delivery.available(first_offset):
         room -= span.last - max(span.first, first_offset) + 1
@@ -67,7 +72,10 @@ def last_needed(delivery: Delivery, first_offset: int, limits: AcquireLimits) ->
 
 
 def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], limits: AcquireLimits) -> list[Acquired]:
-    """Acquire records for a member, redeliveries first. `fetched` must have been read from `delivery.next_offset`."""
+    """Acquire records for a member. Records that are due for redelivery are taken before new records.
+
+    The caller must have read `fetched` starting at `delivery.next_offset`.
+    """
     delivery.archive_available(delivery.start_offset, fetched[0].first - 1)
     chosen = list(_choose(delivery, fetched, limits))
     for batch in fetched:
@@ -90,7 +98,8 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
 def _room(delivery: Delivery, limits: AcquireLimits) -> int:
     """Return how many offsets the fetch may acquire.
 
-    If no record lock is free, the result is `max_records`, but only redeliveries can count against it.
+    If the limit on record locks is already reached, the result is `max_records`, but the fetch may then acquire only
+    redeliveries and no new records.
     """
     free = limits.max_locks - delivery.window
     return min(limits.max_records, free) if free > 0 else limits.max_records
@@ -127,11 +136,11 @@ def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Acquire
 
 
 def _again(spans: Sequence[Span], end: int, limits: AcquireLimits, room: int) -> Iterator[tuple[int, int]]:
-    """Yield the offset ranges to redeliver from one delivery batch.
+    """Yield the offset ranges to redeliver from one delivery batch (a range that was first acquired together).
 
-    Normally these are all of `spans` up to offset `end`. If the limit is strict, they cover at most `room` records.
-    Records that have failed repeatedly are redelivered in ever smaller groups and finally one by one, to isolate a
-    poison record.
+    Normally these are all of `spans` up to offset `end`. If `limits.is_strict` is true, they cover at most `room`
+    records. Records that have failed repeatedly are redelivered in ever smaller groups and finally one by one, to
+    isolate a poison record.
     """
     taken, most, is_throttled = 0, room if limits.is_strict else end + 1, False
     for span in spans:
@@ -159,9 +168,10 @@ def _throttle_from(limits: AcquireLimits) -> int:
 def _add_new(
     delivery: Delivery, fetched: Sequence[FetchedBatch], unread: DeliveryBatch, limits: AcquireLimits, room: int
 ) -> int:
-    """Make `room` offsets from the start of `unread` available, rounded up to the end of a record batch.
+    """Add the first `room` offsets of `unread` to `delivery` as available records.
 
-    Returns the last offset to acquire. Offsets beyond a strict limit stay available for other members.
+    The range is extended to the end of the record batch in which it ends. Returns the last offset to acquire. If
+    `limits.is_strict` is true, the offsets in that extension are not acquired, and stay available for other members.
     """
     first = unread.first
     enough = min(first + room - 1, unread.last)

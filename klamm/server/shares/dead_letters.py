@@ -1,4 +1,4 @@
-"""Dead-letter topics of share groups (KIP-1191): they get the records that no member could process."""
+"""Writes the records that no member of a share group could process to the group's dead-letter topic (KIP-1191)."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ log = logging.getLogger(__name__)
 
 REJECTED: Final = b"Offset rejected by client."
 FAILED: Final = b"Offset delivery count exceeded the threshold."
-"""The cause of a dead letter that reached the delivery limit, in Kafka's wording.
+"""Kafka's wording for why a record was dead-lettered, if it reached the delivery limit.
 
-Like `REJECTED`, it is sent in a record header.
+This text, or `REJECTED` for a rejected record, is sent in a header of the dead-letter record.
 """
 
 _VERSION_MIN: Final = 2
@@ -46,13 +46,14 @@ _BATCH_RECORDS_MAX: Final = 250
 Batches are also limited to `_BATCH_BYTES_MAX`, but a single record can be as large as the topic allows.
 """
 _DECOMPRESSED_BYTES_MAX: Final = 16 << 20
-"""The maximum decompressed size of a batch whose records are copied to dead letters, with `klamm.lenient`.
+"""The maximum decompressed size of a batch whose records are copied to the dead-letter topic.
 
-If the dead-letter topic accepts larger batches, its limit applies instead. Kafka applies only the topic's limit.
+This limit is used only if `klamm.lenient` is on, and only if it is higher than the dead-letter topic's own size limit.
+Kafka always uses the topic's limit.
 """
 _READ_BYTES: Final = 16384
 _REFUSED: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD})
-"""Errors that may concern only some records of a batch."""
+"""The Produce errors that may be caused by only some records of a batch, so that a smaller batch can succeed."""
 _TIMEOUT_MS: Final = 30000
 _RETRY_MS: Final = 100.0
 """The first retry backoff. It doubles with each attempt."""
@@ -60,7 +61,7 @@ _ATTEMPTS: Final = 8
 
 
 class DeadLetter(NamedTuple):
-    """An offset range for the dead-letter topic, whose records have the same delivery count and cause."""
+    """An offset range to write to the dead-letter topic. All its records have the same delivery count and cause."""
 
     group_id: str
     partition: Partition
@@ -84,7 +85,10 @@ class DeadLetters:
         return bool(settings.dead_letter_topic) and features.get(SHARE_VERSION, 0) >= _VERSION_MIN
 
     def write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Reply[None]:
-        """Write dead letters. The reply resolves even if that fails, because the group must make progress."""
+        """Write an offset range to the dead-letter topic.
+
+        The reply resolves normally even if the write fails, because the group must make progress.
+        """
         done = self._steps.begin(self._write(letter, settings))
         assert done is not None
         return done
@@ -212,7 +216,11 @@ class _Outbox:
             self._ready.popleft()
 
     def refused(self, count: int, error: KafkaError) -> None:
-        """Handle a rejected batch by halving it. A single record is retried without key and value, then dropped."""
+        """Handle the rejection of a batch of `count` records, by halving the size of the next batch.
+
+        If a single record is rejected, it is retried without its key and value. If that is rejected too, the record is
+        dropped.
+        """
         first = self._ready[0]
         if count > 1:
             self._max_records = count // 2

@@ -29,14 +29,17 @@ _last = attrgetter("last")
 
 
 class DeliveryBatch(NamedTuple):
-    """A delivery batch: records that were first acquired together. Redelivery throttling is based on its size."""
+    """A delivery batch, which is a range of records that were first acquired together.
+
+    Its size determines how many records are redelivered at a time after repeated failures.
+    """
 
     first: int
     last: int
 
 
 UNREAD: Final = DeliveryBatch(-1, -1)
-"""The placeholder batch for offsets that the stored state does not cover.
+"""The placeholder delivery batch for offsets that are missing from the state stored by the share coordinator.
 
 If the log has these offsets, they are acquired like new records.
 """
@@ -50,7 +53,7 @@ class Span:
     def __init__(self, batch: DeliveryBatch, first: int, last: int, state: int = AVAILABLE, count: int = 0) -> None:
         self.batch, self.first, self.last, self.state, self.count = batch, first, last, state, count
         self.member = ""
-        """The member that has acquired the records, until `deadline_ms`."""
+        """The member that has acquired the records. Its lock expires at `deadline_ms`."""
         self.deadline_ms = 0.0
         self.target: int | None = None
         """The pending state that is being written to the share coordinator, or None."""
@@ -77,7 +80,10 @@ class Acknowledgement(NamedTuple):
 
 
 class Delivery:
-    """The in-flight state of one share partition, as described in the module docstring. Callers pass in the time."""
+    """The state, owner and delivery count of one share partition's in-flight records.
+
+    This class has no clock, so callers pass in the current time.
+    """
 
     def __init__(self, start_offset: int, batches: Iterable[StateBatch] = ()) -> None:
         """Restore the state stored by the share coordinator.
@@ -109,9 +115,10 @@ class Delivery:
             self.delivered += span.size
 
     def add(self, batch: DeliveryBatch) -> None:
-        """Add a batch of available records. The records must be new, or lie within one unread span.
+        """Add a batch of available records.
 
-        A new batch may begin after `new_offset`, if the log does not have the offsets in between.
+        The records must either be new, or lie within one span whose batch is `UNREAD`. A batch of new records may begin
+        after `new_offset` if the log does not have the offsets in between.
         """
         if batch.first < self.new_offset:
             (span,) = self._cut_out(*batch)
@@ -141,7 +148,7 @@ class Delivery:
         return self.new_offset - self.start_offset
 
     def delivered_with(self, changed: Iterable[StateBatch]) -> int:
-        """Return what `delivered` will be once `changed` is settled."""
+        """Return the number of acknowledged or archived records once the states in `changed` take effect."""
         return self.delivered + sum(b.last_offset - b.first_offset + 1 for b in changed if b.delivery_state in _FINAL)
 
     # -- changes by members
@@ -151,8 +158,8 @@ class Delivery:
     ) -> list[StateBatch]:
         """Start the state changes for a member's acknowledgements. Either all of them are started or none.
 
-        Return the new states, which the caller must pass to `settle`. A record that is released after `limit`
-        deliveries is archived instead.
+        Return the new states, which the caller must store and then pass to `settle`. A record that is released after
+        `limit` deliveries is archived instead.
 
         Raises KafkaError with INVALID_REQUEST for offsets that were never acquired, and with INVALID_RECORD_STATE if
         the member does not hold the records.
@@ -220,7 +227,7 @@ class Delivery:
         return [StateBatch(s.first, s.last, s.state, s.count) for s in self.spans if s.state == ARCHIVING]
 
     def settle(self, changed: Sequence[StateBatch], *, is_stored: bool) -> None:
-        """Complete a state change, or roll it back if it was not stored."""
+        """Complete a pending state change if the share coordinator has stored it, and otherwise roll it back."""
         for batch in changed:
             # The spans may have been split in the meantime.
             for span in self.between(batch.first_offset, batch.last_offset):
@@ -300,7 +307,10 @@ class Delivery:
 
 
 def _not_acquired(span: Span) -> str:
-    """Return Kafka's error message, which depends on whether the whole batch still has one state."""
+    """Return Kafka's error message for acknowledging records that are not acquired.
+
+    The wording depends on whether `span` still covers its whole delivery batch.
+    """
     if (span.first, span.last) == span.batch:
         return "The batch cannot be acknowledged. The batch is not in the acquired state."
     return "The offset cannot be acknowledged. The offset is not acquired."

@@ -17,7 +17,7 @@ _SECONDS: Final = {"D": 86400.0, "H": 3600.0, "M": 60.0, "S": 1.0}
 
 
 class ShareGroupSettings(NamedTuple):
-    """Kafka's settings of share groups."""
+    """The effective settings of one share group."""
 
     record_lock_duration_ms: int
     delivery_count_limit: int
@@ -33,7 +33,10 @@ class ShareGroupSettings(NamedTuple):
 
 
 class SettingsByGroup:
-    """A cache of share group settings, which every fetch needs. It is cleared when any dynamic config changes."""
+    """Caches the settings of each share group, because every fetch needs them.
+
+    The cache is cleared when any dynamic config changes.
+    """
 
     def __init__(self, values: Callable[[MetadataImage, str], Mapping[str, Any]]) -> None:
         self._values = values

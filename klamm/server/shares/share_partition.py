@@ -1,4 +1,7 @@
-"""A partition as one share group reads it, on the leader: loads its state, delivers records, and stores changes."""
+"""Delivers the records of one partition to one share group, on the partition's leader.
+
+It loads the group's delivery state from the share coordinator, and stores changes there.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +43,9 @@ _LEADER_CODES: Final = {
 }
 """Maps share coordinator errors to the errors that members get."""
 _ROUNDS_MAX: Final = 8
-"""The maximum number of reads in one fetch that find only aborted records.
+"""The maximum number of times that one fetch reads the log and finds only records of aborted transactions.
 
-After that the fetch returns no records, and the next fetch continues where it stopped.
+After that the fetch returns no records, and the next fetch continues where this one stopped.
 """
 
 
@@ -81,7 +84,8 @@ class Fetched(NamedTuple):
 class SharePartition:
     """One share group's view of one partition, like Kafka's SharePartition.
 
-    Call its methods only once `is_loaded` is true. `failure` is set when the state cannot be loaded or stored any more.
+    The caller must not call its methods until `is_loaded` is true. `failure` is set when the state cannot be loaded or
+    stored any more.
     """
 
     def __init__(
@@ -162,7 +166,7 @@ class SharePartition:
     # -- fetching
 
     def _next_offsets(self, settings: ShareGroupSettings) -> range:
-        """Return the offset range from the next offset to acquire up to the end that the group may read."""
+        """Return the offsets that the group can read now, starting at the next offset to acquire."""
         assert self._delivery is not None
         delivery = self._delivery
         delivery.skip_to(self.partition.log.log_start_offset)
@@ -174,7 +178,8 @@ class SharePartition:
     def readable_bytes(self, *, is_counted: bool) -> float:
         """Return the number of bytes that are available to acquire. Raises KafkaError.
 
-        If `is_counted` is false, the result is just 1 if there are any bytes and 0 if not.
+        If `is_counted` is false, the bytes are not counted, and the result is 1 if there are any and 0 if there are
+        none.
         """
         offsets = self._next_offsets(self._settings())
         if offsets and is_counted:
@@ -212,7 +217,7 @@ class SharePartition:
         return None
 
     def wait(self, waiter: Callable[[], None]) -> None:
-        """Call `waiter` whenever there may be something to acquire, until `forget`."""
+        """Call `waiter` whenever there may be records to acquire, until it is removed with `forget`."""
         self._waiting[waiter] = None
         self.partition.waiters[self._wake] = None
 

@@ -57,10 +57,10 @@ class SharePartitions:
         return share_partition
 
     def get(self, key: SharePartitionKey) -> SharePartition:
-        """Return a share partition, creating it if needed. It may not be loaded yet.
+        """Return a share partition, creating it if needed. Its state may not be loaded yet.
 
-        Raises KafkaError if this broker does not lead the partition. If the share partition has failed, this raises
-        that error once, and the next request starts afresh.
+        Raises KafkaError if this broker does not lead the partition. If the share partition has failed, this raises its
+        error once, and the next call creates a new share partition.
         """
         partition = self._broker.replicas.by_id(key.topic_id, key.partition)
         share_partition = self._by_key.get(key)
@@ -104,7 +104,7 @@ class SharePartitions:
         done.resolve(None)
 
     def release_after(self, response: R | Reply[R], session: ShareSession) -> Reply[R]:
-        """Delay a session's last response until its records have been released."""
+        """Delay the last response of a closing session until the session's records have been released."""
         released: Reply[R] = Reply()
 
         def release(result: R | Exception) -> None:

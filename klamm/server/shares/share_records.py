@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 _READ_BYTES_MIN: Final = 4096
 _GROWTH_MAX: Final = 16
-"""The maximum size of a read, as a multiple of the total size of all earlier reads.
+"""The maximum size of a log read, as a multiple of the total size of the earlier reads for the same fetch.
 
-The limit is needed because record sizes are only estimated.
+The limit is needed because the size of a read is estimated from the record sizes seen so far.
 """
 
 _first = attrgetter("first")
@@ -30,8 +30,8 @@ _first = attrgetter("first")
 class ShareRecords:
     """Lazily reads the whole batches in `offsets`, up to `max_bytes`.
 
-    If `min_one` is true, the first batch may exceed `max_bytes`. A member may accept megabytes but acquire only a few
-    records, so batches are read only when `read_to` needs them.
+    If `min_one` is true, the first batch may exceed `max_bytes`. Batches are read only when `read_to` needs them,
+    because a member may accept megabytes but acquire only a few records.
     """
 
     def __init__(
@@ -53,14 +53,20 @@ class ShareRecords:
             self.batches.append(FetchedBatch(batch.base_offset, self._offset - 1, start, self._position, is_aborted))
 
     def holding(self, acquired: Sequence[Acquired]) -> memoryview:
-        """Return the batches that cover the acquired offsets. An offset in a gap belongs to the batch before it."""
+        """Return the bytes of the batches that contain the acquired offsets.
+
+        An offset that lies in a gap between two batches counts as part of the earlier batch.
+        """
         low = bisect_right(self.batches, acquired[0].first, key=_first) - 1
         high = bisect_right(self.batches, acquired[-1].last, key=_first) - 1
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
         return memoryview(data)[self.batches[low].start : self.batches[high].end]
 
     def _read_more(self, last_offset: int) -> Batch | None:
-        """Read about enough to reach `last_offset`, judging by the record sizes so far. Return the first new batch."""
+        """Read more of the log, and return the first new batch, or None if there is none.
+
+        The read should reach `last_offset`. Its size is estimated from the record sizes seen so far.
+        """
         if self._offset >= self._end_offset:
             return None
         size, room = _READ_BYTES_MIN, self._max_bytes - self._position
@@ -76,14 +82,20 @@ class ShareRecords:
 
 
 def _segment_end(log: PartitionLog, offsets: range) -> int:
-    """Return the end of `offsets` within their first segment. Like Fetch, a share fetch reads only one segment."""
+    """Return the end of `offsets`, capped at the end of the segment in which the range starts.
+
+    This is needed because a share fetch reads only one segment, as a Fetch does.
+    """
     position = log.reader.position_of(offsets.start) if offsets else None
     following = None if position is None else log.segments.after(position[0])
     return offsets.stop if following is None else min(offsets.stop, following.base_offset)
 
 
 class _Aborted:
-    """The aborted transactions from an offset on. Each is loaded once, when the batches reach it."""
+    """The aborted transactions of a log, starting at a given offset.
+
+    They are loaded lazily: each is loaded once, when a batch that may belong to it is checked.
+    """
 
     def __init__(self, log: PartitionLog, offset: int) -> None:
         self._later = _aborted_from(log, offset)
@@ -118,7 +130,10 @@ def _aborted_from(log: PartitionLog, offset: int) -> Iterator[AbortedTxn]:
 
 
 def readable_bytes(log: PartitionLog, offsets: range) -> float:
-    """Return the size of the batches in `offsets`. As in Kafka, a range that spans segments satisfies any fetch."""
+    """Return the size in bytes of the batches in `offsets`.
+
+    As in Kafka, a range that spans several segments counts as large enough for any fetch's `min_bytes`.
+    """
     start = log.reader.position_of(offsets.start)
     if start is None:
         return 0

@@ -1,6 +1,6 @@
-"""Share sessions (KIP-932) remember the partitions that a member fetches, so that requests carry only changes.
+"""Share sessions (KIP-932) remember the partitions that a member fetches, so that requests list only changes.
 
-Unlike fetch sessions, they belong to a group member and end with its connection.
+Unlike a fetch session, a share session belongs to a group member, and ends when the member's connection closes.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ class ShareSession:
         self.member, self.connection = member, connection
         self.epoch = 1
         self.is_open = True
-        """False once closed. A closed session must not acquire records, because nothing would release them."""
+        """Whether the session is still open.
+
+        A closed one must not acquire records, because nothing would release them.
+        """
         self.wake: Callable[[], None] | None = None
         """Wakes the session's waiting fetch, if there is one."""
         self.partitions: dict[PartitionId, bool] = {}
@@ -58,7 +61,7 @@ class ShareSession:
             self.partitions[key] = self.partitions.pop(key)
 
     def update(self, request: Any) -> None:
-        """Apply the topics of a ShareFetch request."""
+        """Update the session's partitions from a ShareFetch request."""
         for topic in request.topics:
             for partition in topic.partitions:
                 self.partitions.setdefault((topic.topic_id, partition.partition_index), True)
@@ -86,9 +89,10 @@ class ShareSessions:
         return session
 
     def continued(self, member: Member, epoch: int) -> ShareSession:
-        """Return the session for a request with `epoch`, and advance its epoch. The epoch `ENDS` closes it.
+        """Return the member's session for a request with the session epoch `epoch`, and advance the session's epoch.
 
-        Raises KafkaError with SHARE_SESSION_NOT_FOUND or INVALID_SHARE_SESSION_EPOCH.
+        If `epoch` is `ENDS`, the session is closed. Raises KafkaError with SHARE_SESSION_NOT_FOUND or
+        INVALID_SHARE_SESSION_EPOCH.
         """
         session = self._sessions.get(member)
         if session is None:

@@ -39,9 +39,12 @@ _RETRIED: Final = frozenset(
 RETRY_MS: Final = 20.0
 """The first retry backoff. It doubles with each attempt."""
 ATTEMPTS: Final = 11
-"""The maximum number of attempts for a request. They take about 20 seconds, whereas Kafka gives up after 31."""
+"""The maximum number of attempts for a request.
+
+With backoff, they take about 20 seconds in total, whereas Kafka gives up after 31 seconds.
+"""
 ATTEMPTS_PER_CREATION: Final = 5
-"""The number of attempts between two tries to create the share state topic.
+"""How many attempts a request makes before it tries again to create the missing share state topic.
 
 Creation is not tried on every attempt, because each failure is logged and likely to recur.
 """
@@ -51,7 +54,11 @@ Rows: TypeAlias = Mapping[SharePartitionKey, Any]
 
 
 class ShareStateClient:
-    """Sends share state requests. `image` returns the metadata, and `create_topic` creates `__share_group_state`."""
+    """Sends requests to the share coordinators.
+
+    The callback `image` returns the current metadata image, and the callback `create_topic` creates
+    `__share_group_state`.
+    """
 
     def __init__(
         self,
@@ -112,7 +119,10 @@ class ShareStateClient:
         return -1 if leader_id < 0 or self.channels.endpoint(leader_id) is None else leader_id
 
     def _ask(self, call: _StateRequest, broker_id: int, keys: list[SharePartitionKey]) -> Reply[None]:
-        """Send part of a request to one coordinator. The reply resolves when the results are in `call`."""
+        """Send the partitions in `keys` to one coordinator.
+
+        The reply resolves once their results are stored in `call`.
+        """
         if broker_id not in self._open:
             self._open[broker_id] = self.channels.open(broker_id, _CLIENT_ID, self._request_timeout_ms)
         asked: Reply[None] = Reply()

@@ -28,8 +28,8 @@ Results = Mapping[PartitionId, Fetched | KafkaError]
 class WaitingShareFetch:
     """A ShareFetch request in progress.
 
-    It calls `done(results)` once: when `min_bytes` are available, on an error, after `max_wait_ms`, or when the session
-    or `poll` ends.
+    It calls `done(results)` once, as soon as one of these happens: `min_bytes` are available, an error occurs,
+    `max_wait_ms` has passed, the session closes, or the connection's long poll (`poll`) is ended early.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class WaitingShareFetch:
         """The partitions that have failed. They are not retried during this fetch."""
         self._timer: Timer | None = None
         self._is_busy = False
-        """Whether wakeups are ignored. This is true during an attempt, and stays true once the fetch is done."""
+        """Whether wakeups are ignored. This is true while the fetch is acquiring records, and after it has finished."""
         is_followed = poll is not None and poll.is_followed
         if not self._attempt(is_last=request.max_wait_ms <= 0 or not self._keys or is_followed):
             self._timer = clock.call_later(request.max_wait_ms, self._end)
@@ -91,7 +91,10 @@ class WaitingShareFetch:
         return is_done
 
     def _readable(self, min_bytes: float) -> tuple[dict[PartitionId, SharePartition], float]:
-        """Return the partitions that have records to acquire, and their total bytes, counted only up to `min_bytes`."""
+        """Return the partitions that have records to acquire, and their total size in bytes.
+
+        Counting stops once the total reaches `min_bytes`.
+        """
         readable: dict[PartitionId, SharePartition] = {}
         total = 0.0
         for key in self._keys:

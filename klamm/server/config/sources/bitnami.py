@@ -44,9 +44,9 @@ _TRUSTED: Final = ("ssl.truststore.location", "ssl.truststore.certificates")
 
 
 def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings:
-    """Return the settings that the key store and user variables of any supported image add to `given`.
+    """Return the settings that come from the key store and user variables of the supported Kafka container images.
 
-    Reads the files that the variables name. Raises ConfigError.
+    `given` holds the settings from all other sources. This reads the files that the variables name. Raises ConfigError.
     """
     image = ImageSettings(environ, given)
     add_stores(image)
@@ -85,7 +85,7 @@ def _find(image: ImageSettings, name: str) -> str | None:
 
 
 def _value(image: ImageSettings, variable: str) -> str:
-    """Return the value of a variable. If the variable is also set under its deprecated name, that value wins."""
+    """Return the value of an environment variable. If it is also set under its deprecated name, that value wins."""
     return image.variable(_OLD_NAMES.get(variable, variable)) or image.variable(variable)
 
 
@@ -139,9 +139,10 @@ def _required(image: ImageSettings, name: str) -> str:
 
 
 def _add_client_auth(image: ImageSettings, variable: str, name: str) -> None:
-    """Set the client authentication setting `name` from `variable`. If both are set, the stricter level wins.
+    """Set the client authentication setting `name` from the environment variable `variable`.
 
-    Releases of the image disagree on which of the two takes precedence.
+    If both are set, the stricter level wins, because releases of Bitnami's image disagree on which of the two takes
+    precedence.
     """
     level, configured = image.variable(variable).lower(), image.texts.get(name, "none").strip().lower()
     if not level:

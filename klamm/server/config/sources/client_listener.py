@@ -1,6 +1,7 @@
 """Applies `--host` and `--port` to the first client listener.
 
-The functions edit the unparsed settings. The advertised address is changed too if it matched the listener's.
+The functions edit the unparsed settings. The advertised address is changed too, if it was the same as the listener's
+address.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ def _is_obsolete(advertised: str, old: str, new: str) -> bool:
 
 
 def advertised_host(advertised: str, bound: str = "") -> str:
-    """Return the host to register for a listener: `advertised`, or `bound`, or localhost if both are wildcards."""
+    """Return the host to register for a listener.
+
+    This is the first of `advertised` and `bound` that is not a wildcard address, or localhost if both are wildcards.
+    """
     return next((host for host in (advertised, bound) if host not in ANY_HOST), LOCALHOST)
 
 

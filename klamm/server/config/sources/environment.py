@@ -87,7 +87,7 @@ _JAAS_OPTION: Final = re.compile(rf"""-D{re.escape(JAAS_FILE)}=(?:"([^"]+)"|(\S+
 
 
 class Variable(NamedTuple):
-    """An environment variable and its setting."""
+    """An environment variable, and the setting that it sets."""
 
     variable: str
     name: str
@@ -108,9 +108,10 @@ def setting_name(variable: str) -> str:
 
 
 def settings_from(environ: Mapping[str, str]) -> list[Variable]:
-    """Return the settings in `environ`, sorted by variable. Script variables and most empty ones are skipped.
+    """Return the settings that the variables in `environ` set, sorted by variable name.
 
-    `KAFKA_X` takes precedence over `KAFKA_CFG_X`. Raises ConfigError for an invalid escape in a value.
+    Variables that only configure Kafka's startup scripts are skipped, and so are most empty variables. `KAFKA_X` takes
+    precedence over `KAFKA_CFG_X`. Raises ConfigError for an invalid escape in a value.
     """
     names = [name for name in environ if name.startswith(PREFIX) and _is_setting(name, environ[name])]
     names.sort(key=lambda name: (not name.startswith(BITNAMI_PREFIX), name))
@@ -154,7 +155,8 @@ def has_image_variables(environ: Mapping[str, str]) -> bool:
 def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
     """Return `environ` with each of Bitnami's NAME_FILE variables replaced by NAME, set to the file's content.
 
-    Raises ConfigError for an unreadable file. Bitnami's image ignores such a file, and then uses its default password.
+    Raises ConfigError for an unreadable file. This is stricter than Bitnami's image, which ignores such a file and then
+    uses its default password.
     """
     result = dict(environ)
     for name, path in environ.items():

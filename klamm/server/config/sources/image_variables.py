@@ -20,12 +20,15 @@ CLIENT_AUTH_LEVELS: Final = ("none", "requested", "required")
 
 
 class ImageSettings:
-    """Collects the settings that image variables add. `given` holds the unparsed settings from all other sources."""
+    """Collects the settings that come from the environment variables of Kafka's container images.
+
+    `given` holds the unparsed settings from all other sources.
+    """
 
     def __init__(self, environ: Mapping[str, str], given: Mapping[str, str]) -> None:
         self._environ = environ
         self.texts = dict(given)
-        """The given settings plus those added so far."""
+        """The unparsed settings from all other sources, plus the settings added so far."""
         self.added: list[Variable] = []
         self.warnings: list[str] = []
         self.scram_users: dict[tuple[str, str], str] = {}
@@ -39,7 +42,7 @@ class ImageSettings:
         self.listeners = {name: mapped.get(name, name) for name in names}
         """The security protocol of each listener that the node opens or connects to."""
         self.known_listeners = mapped | self.listeners
-        """`listeners`, plus the listeners that appear only in the protocol map."""
+        """The entries of `listeners`, plus the listeners that appear only in listener.security.protocol.map."""
         self.has_tls = any(protocol.endswith("SSL") for protocol in self.listeners.values())
 
     def variable(self, name: str) -> str:
@@ -72,11 +75,11 @@ class ImageSettings:
 
 
 def add_stores(image: ImageSettings) -> None:
-    """Add the key store, trust store and their passwords from /etc/kafka/secrets.
+    """Add the settings for the key store and trust store in /etc/kafka/secrets, and for their passwords.
 
-    The images read these variables only if an advertised listener's name ends in SSL. They read the trust store
-    variables only if clients are asked for certificates. Where the images would not read a variable, an explicit
-    setting such as ssl.keystore.location wins.
+    They come from environment variables of the Kafka images. The images read these variables only if an advertised
+    listener's name ends in SSL, and read the trust store variables only if clients are asked for certificates. If the
+    images would not read a variable, an explicit setting such as ssl.keystore.location takes precedence over it.
 
     Raises ConfigError for a missing file.
     """

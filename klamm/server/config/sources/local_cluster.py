@@ -31,9 +31,9 @@ RESERVED: Final = (
 
 
 BROKER_OVERRIDES: Final = {AUTO_JOIN: "false"}
-"""Overrides for broker-only nodes.
+"""The settings that are overridden on broker-only nodes.
 
-The user may give these settings for all nodes, but only controllers accept them.
+This is needed because the user may give these settings for all nodes, but only controllers accept them.
 """
 
 

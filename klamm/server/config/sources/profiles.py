@@ -1,8 +1,8 @@
 """Profiles are sets of defaults that klamm applies before the user's settings.
 
-Users can override each setting, and DescribeConfigs reports them as if they came from a file. The `kafka` profile is
-empty, so Kafka's defaults apply. Both profiles keep Kafka's partition counts for internal topics, because Kafka nodes
-that join later assume them.
+Users can override each setting of a profile. DescribeConfigs reports a profile's settings as if they came from a file.
+The `kafka` profile is empty, so Kafka's defaults apply. No profile changes the partition counts of the internal topics,
+because Kafka nodes that join later assume the default counts.
 """
 
 from __future__ import annotations
@@ -41,11 +41,12 @@ DEFAULT_PORT: Final = 9092
 
 
 def single_node(given: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings that `given` lacks to form a single-node cluster, or nothing if it sets process.roles.
+    """Return the settings that must be added to `given` to form a single-node cluster.
 
-    Kafka requires process.roles. If it is not set, klamm starts a combined broker and controller, whose controller
-    listener gets a free loopback port. That listener is added to `listeners` and to the protocol map if it is missing
-    there. If another listener uses TLS or SASL, `NodeListeners` does not open the added listener.
+    Nothing is added if `given` sets process.roles. Kafka requires that setting, but klamm starts a combined broker and
+    controller if it is missing. The controller listener then gets a free loopback port, and is added to `listeners` and
+    to the protocol map if it is missing there. If another listener uses TLS or SASL, `NodeListeners` does not open the
+    added listener.
     """
     if "process.roles" in given:
         return {}

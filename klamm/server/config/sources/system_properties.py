@@ -17,7 +17,7 @@ _NOT_APPLIED: Final = (
 def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the system properties that a JVM started by Kafka's scripts would have.
 
-    The scripts split KAFKA_OPTS at whitespace, even inside quotes.
+    As in those scripts, KAFKA_OPTS is split at whitespace, even inside quotes.
     """
     options = (word[2:].partition("=") for word in environ.get("KAFKA_OPTS", "").split() if word.startswith("-D"))
     home = environ.get("HOME", environ.get("USERPROFILE"))
@@ -26,7 +26,10 @@ def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def expand(text: str, properties: Mapping[str, str]) -> str:
-    """Replace `${name}`, but not `${{name}}`. Raises KeyError for a property that is not set."""
+    """Replace each `${name}` in `text` with the value of that system property. `${{name}}` is left unchanged.
+
+    Raises KeyError for a property that is not set.
+    """
     return re.sub(_REFERENCE, lambda match: match[0] if match[1] is None else properties[match[1]], text, flags=re.S)
 
 

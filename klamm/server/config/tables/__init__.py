@@ -1,4 +1,4 @@
-"""Kafka's configuration keys with their types, defaults and limits. `python -m compat.release` writes the rows.
+"""Tables of Kafka's configuration keys, with their types, defaults and limits.
 
-Begin with `keys.ConfigKey`, which describes the columns.
+`python -m compat.release` generates the rows. Begin with `keys.ConfigKey`, which describes the columns.
 """

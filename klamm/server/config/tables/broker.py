@@ -1,4 +1,4 @@
-"""The keys of brokers and controllers."""
+"""The configuration keys of brokers and controllers."""
 
 from __future__ import annotations
 

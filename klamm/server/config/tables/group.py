@@ -1,6 +1,6 @@
-"""Group keys, for consumer, share and streams groups.
+"""The configuration keys of consumer, share and streams groups.
 
-One row per key. `keys.ConfigKey` describes the columns.
+There is one row per key. `keys.ConfigKey` describes the columns.
 """
 
 from __future__ import annotations

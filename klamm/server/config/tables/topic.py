@@ -1,6 +1,6 @@
-"""Topic keys.
+"""The configuration keys of topics.
 
-One row per key. `keys.ConfigKey` describes the columns.
+There is one row per key. `keys.ConfigKey` describes the columns.
 """
 
 from __future__ import annotations

@@ -10,7 +10,10 @@ from klamm.tuples import NamedTuple
 
 
 class AuthenticationError(Exception):
-    """Authentication has failed. `message` is sent to the client; with None, it gets a generic message instead."""
+    """Raised when authentication fails.
+
+    `message` is sent to the client. If it is None, the client gets a generic message instead.
+    """
 
     def __init__(self, reason: str, message: str | None = None) -> None:
         super().__init__(reason)

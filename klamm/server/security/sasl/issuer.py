@@ -22,9 +22,9 @@ class Issuer:
     """One URL of a token issuer, with the scheme `https:`, `http:` or `file:`."""
 
     def __init__(self, setting: str, url: str, options: Mapping[str, str], properties: Mapping[str, str]) -> None:
-        """Validate the URL, and raise ConfigError for `setting` if it is not allowed.
+        """Validate the URL. If it is not allowed, raise a ConfigError that names `setting`.
 
-        `options` are the login module's options, of which the `ssl.*` ones apply to HTTPS. `properties` are the Java
+        `options` are the login module's options, of which the `ssl.*` options apply to HTTPS. `properties` are the Java
         system properties.
         """
         self.url, self._tls = url, None
@@ -43,7 +43,10 @@ class Issuer:
             self._tls = client_context(settings_of_client(options, properties))
 
     def read(self, form: bytes | None = None, headers: Mapping[str, str] | None = None) -> str:
-        """Read the file, or GET the URL, or POST `form` to it, and return the content. Blocks. Raises ValueError."""
+        """Return the content at the URL. This call blocks, and raises ValueError if it fails.
+
+        A `file:` URL is read from disk. Any other URL gets a GET request, or a POST request if `form` is given.
+        """
         try:
             if self.is_file:
                 return decode_leniently(RealDisk().read(of_file_url(self.url)))

@@ -2,8 +2,9 @@
 
     org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";
 
-A JAAS file groups modules in sections, such as `KafkaServer { ... };`. Tokens follow Java's StreamTokenizer. Errors
-report a position but never quote the text, because after a missing quote any word could be part of a password.
+A JAAS file groups modules in sections, such as `KafkaServer { ... };`. The text is split into tokens as by Java's
+StreamTokenizer. Errors report a position but never quote the text, because after a missing quotation mark any word
+could be part of a password.
 """
 
 from __future__ import annotations
@@ -43,9 +44,10 @@ class LoginModule(NamedTuple):
 
 
 def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> list[LoginModule]:
-    """Return the login modules for a mechanism on a listener, from its setting or else the JAAS file.
+    """Return the login modules for a SASL mechanism on a listener.
 
-    `properties` are the Java system properties. Raises ConfigError.
+    They come from `sasl.jaas.config` if that is set, and otherwise from the JAAS file. `properties` are the Java system
+    properties. Raises ConfigError.
     """
     name, text = settings.name(JAAS_CONFIG), settings.get(JAAS_CONFIG)
     if text is not None:
@@ -65,13 +67,16 @@ def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> 
 def options_of(modules: list[LoginModule], class_name: str) -> Mapping[str, str]:
     """Return the options of the first module with `class_name`. If no module has that class, use the first module.
 
-    A JAAS section can hold the modules of several mechanisms.
+    The class has to be matched because a JAAS section can hold the modules of several mechanisms.
     """
     return next((module for module in modules if module.name.endswith(f".{class_name}")), modules[0]).options
 
 
 def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, list[LoginModule]]:
-    """Read a JAAS file. `location` is java.security.auth.login.config, a path or file: URL. Raises ConfigError."""
+    """Read a JAAS file. Raises ConfigError.
+
+    `location` is the value of java.security.auth.login.config, which is a path or a `file:` URL.
+    """
     try:
         path = expand(location.removeprefix("="), properties)
         data = Path(of_file_url(path) if path.startswith("file:") else path).read_bytes()
@@ -112,7 +117,11 @@ def parse_jaas_file(text: str, properties: Mapping[str, str] | None = None) -> d
 
 class _Parser:
     def __init__(self, text: str, properties: Mapping[str, str] | None) -> None:
-        """Start parsing `text`. `properties` is None for a setting's value, where `${name}` is not expanded."""
+        """Start parsing `text`.
+
+        `properties` are the Java system properties for expanding `${name}` in a JAAS file. Pass None to parse the value
+        of `sasl.jaas.config`, in which `${name}` is not expanded.
+        """
         self._text, self._properties = re.sub(r"\r\n?", "\n", text), properties
         self._word = _WORD if properties is None else _WORD_OF_FILE
         self._end = self._position = 0

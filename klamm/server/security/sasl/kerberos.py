@@ -1,4 +1,7 @@
-"""SASL/GSSAPI (RFC 4752): clients with a Kerberos ticket. It needs MIT Kerberos and the package `gssapi`."""
+"""SASL/GSSAPI (RFC 4752): authenticates clients by their Kerberos tickets.
+
+This needs MIT Kerberos and the Python package `gssapi`.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,10 @@ class Keytab:
 
 
 class GssapiExchange:
-    """A GSSAPI `Exchange`. Tokens are exchanged until the context is established, then the security layer is agreed."""
+    """The server side of a GSSAPI `Exchange`.
+
+    Client and server exchange tokens until the security context is established, and then agree on the security layer.
+    """
 
     def __init__(self, context: Any, failure: type[Exception], user_of: Callable[[str], str]) -> None:
         self._context, self._failure, self._user_of = context, failure, user_of

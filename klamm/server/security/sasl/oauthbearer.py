@@ -35,7 +35,10 @@ class Token(NamedTuple):
 
 
 Validate = Callable[[str], Token | Reply[Token]]
-"""Validates a token. It raises InvalidTokenError, or resolves its reply with one."""
+"""A function that validates a token.
+
+If the token is invalid, the function either raises InvalidTokenError or returns a reply that resolves with that error.
+"""
 
 
 class OAuthBearerExchange:
@@ -90,7 +93,10 @@ class OAuthBearerExchange:
         return b""
 
     def _refuse(self, error: InvalidTokenError) -> bytes:
-        """Return an error challenge. Authentication fails only after the client has acknowledged it."""
+        """Return the SASL challenge that reports an invalid token.
+
+        Authentication fails only after the client has acknowledged this challenge.
+        """
         log.info("a token is refused: %s", error)
         status = "invalid_token" if error.scope is None else "insufficient_scope"
         scope = "" if error.scope is None else f', "scope":"{error.scope}"'

@@ -29,7 +29,7 @@ _FINAL: Final = re.compile(
 
 
 class Credential(NamedTuple):
-    """What the server keeps of a password."""
+    """A SCRAM credential: the salt, keys and iteration count that the server stores instead of a password."""
 
     salt: bytes
     stored_key: bytes
@@ -51,9 +51,9 @@ class ScramExchange:
     ) -> None:
         """Start an exchange.
 
-        Unknown users get fake credentials, so that a client cannot find out which users exist. `secret` seeds the fake
-        salts, which makes them stable like real salts. `usual` returns a real user's salt and iteration count, which
-        the fake credentials imitate.
+        Unknown users get fake credentials, so that a client cannot find out which users exist. The fake salts are
+        derived from `secret`, so that they stay the same between attempts, as real salts do. The callback `usual`
+        returns a real user's salt and iteration count, which the fake credentials imitate.
         """
         self._usual = usual
         self._hash, self._credential_of, self._new_nonce = HASHES[mechanism], credential, nonce

@@ -67,7 +67,7 @@ class _Client:
         self.identity: Identity | None = None
         """The last authenticated identity. It is kept during re-authentication."""
         self.has_headers = False
-        """Whether SASL messages are wrapped in SaslAuthenticate requests, which they are after SaslHandshake v1."""
+        """Whether SASL messages are wrapped in SaslAuthenticate requests. This is the case after a v1 SaslHandshake."""
         self.expires_ms: float | None = None
         """The monotonic time by which the client must re-authenticate."""
         self.repeated_ms = float("-inf")

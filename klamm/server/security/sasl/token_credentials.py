@@ -1,4 +1,7 @@
-"""Delegation tokens as SCRAM credentials. The user name is the token id, and the password is its HMAC in base64."""
+"""Turns delegation tokens into SCRAM credentials.
+
+The user name is the token's id, and the password is the token's HMAC in base64.
+"""
 
 from __future__ import annotations
 

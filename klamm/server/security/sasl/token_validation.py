@@ -65,7 +65,7 @@ def _expiry_ms(claims: Mapping[str, Any], earliest_ms: int) -> int:
 
 
 class UnsecuredTokens:
-    """Validates unsigned tokens, which anyone can create. `options` are Kafka's login module options."""
+    """Validates unsigned tokens, which anyone can create. `options` are the options of the JAAS login module."""
 
     def __init__(self, clock: Clock, options: Mapping[str, str]) -> None:
         """Parse the options. Raises ValueError."""
@@ -141,7 +141,10 @@ def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
 
 
 class SignedTokens:
-    """Validates tokens signed with one of the issuer's keys. `read_keys` runs on a thread and may raise ValueError."""
+    """Validates tokens that are signed with one of the issuer's keys.
+
+    The callback `read_keys` fetches these keys. It runs on a thread, and may raise ValueError.
+    """
 
     def __init__(self, runtime: Runtime, rules: TokenRules, read_keys: Callable[[], Keys]) -> None:
         self._runtime, self._clock, self._rules, self._read_keys = runtime, runtime.clock, rules, read_keys

@@ -45,8 +45,8 @@ class _CheckedSocket(_Checked, ssl.SSLSocket):
 class JavaContext(ssl.SSLContext):
     """An SSL context that accepts the same handshakes as Java.
 
-    Java allows SHA-1 in certificates. OpenSSL allows it only at security level 0, which removes all other limits too.
-    So `_Checked` applies Java's limits after the handshake.
+    Java allows SHA-1 in certificates, but OpenSSL allows it only at security level 0, which removes all other limits
+    too. So this context uses level 0, and `_Checked` enforces Java's limits after the handshake.
     """
 
     sslobject_class, sslsocket_class = _CheckedObject, _CheckedSocket
@@ -79,8 +79,8 @@ class JavaContext(ssl.SSLContext):
     def _offer(self, suites_of_13: str) -> None:
         """Set the TLS 1.3 cipher suites.
 
-        Before Python 3.15 there is no method for that, so this calls OpenSSL directly. If it cannot, all suites
-        are offered, and a handshake that picks an unlisted suite is rejected.
+        Before Python 3.15, `ssl` has no method for that, so this calls OpenSSL directly. If that is not possible, all
+        suites are offered, and a handshake that picks a suite outside `suites_of_13` is rejected afterwards.
         """
         if hasattr(self, "set_ciphersuites"):
             self.set_ciphersuites(suites_of_13)
@@ -104,9 +104,9 @@ def openssl_name(suite: str) -> str:
 
 
 def _check_strength(chain: list[str]) -> None:
-    """Enforce the defaults of jdk.certpath.disabledAlgorithms on a verified chain of PEM certificates.
+    """Check that a certificate chain uses no algorithm or key size that Java disables. Raises OSError if it does.
 
-    Raises OSError.
+    The limits are the defaults of jdk.certpath.disabledAlgorithms. `chain` holds already verified PEM certificates.
     """
     for number, text in enumerate(chain, 1):
         certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 _CLIENT_AUTH: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
 _KEY_STORE, _TRUST_STORE = "ssl.keystore.location", "ssl.truststore.location"
 _MEMORY: Final = "/dev/shm"
-"""A RAM-backed directory, on systems that have it."""
+"""The directory for the temporary file from which a private key is loaded. It is RAM-backed, where it exists."""
 _CHECK_MS: Final = 1000.0
 
 
@@ -116,7 +116,7 @@ class CurrentTls:
         self._dynamic: object = None
 
     def follow(self, broker: Broker, listener: ListenerSettings) -> CurrentTls:
-        """Use the stores of the dynamic settings from now on."""
+        """From now on, take the key store and trust store from the broker's dynamic settings."""
         self._following = broker, listener
         return self
 
@@ -131,7 +131,7 @@ class CurrentTls:
         return self._stores
 
     def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
-        """Return the current settings, but with the key store and trust store that `texts` sets for this listener."""
+        """Return the current TLS settings, but with this listener's key store and trust store settings from `texts`."""
         assert self._following is not None
         old = self._following[1]
         new = old._replace(texts=texts)

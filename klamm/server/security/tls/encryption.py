@@ -1,6 +1,7 @@
 """Decrypts the password-protected private keys and certificates in Java's key stores.
 
-`cryptography` has the ciphers, but lacks some of Java's schemes and does not expose the attributes of store entries.
+The `cryptography` package provides the ciphers. This module is needed because that package lacks some of Java's
+encryption schemes, and does not expose the attributes of store entries.
 """
 
 from __future__ import annotations

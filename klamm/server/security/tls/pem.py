@@ -1,4 +1,4 @@
-"""Reads keys and certificates from PEM text. As in Kafka, any whitespace can stand in for line breaks."""
+"""Reads keys and certificates from PEM text. As in Kafka, the line breaks may be replaced by any whitespace."""
 
 from __future__ import annotations
 
@@ -78,7 +78,10 @@ def open_key(encrypted: bytes, password: str) -> Any:
 
 
 def _blocks(text: str, kind: str) -> Iterator[tuple[str, str, bytes]]:
-    """Yield (label, cipher of OpenSSL's legacy format, data) for each block of the given kind. Raises ValueError."""
+    """Yield (label, cipher, data) for each PEM block whose label ends in `kind`. Raises ValueError.
+
+    `cipher` is set only for a block that is encrypted in OpenSSL's legacy format.
+    """
     for block in _BLOCK.finditer(text.replace("\\r", "\r").replace("\\n", "\n")):  # line breaks may be escaped
         label = " ".join(block[1].split())
         if not label.endswith(kind):

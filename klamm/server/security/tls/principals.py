@@ -19,7 +19,10 @@ log = logging.getLogger(__name__)
 _SETTING: Final = "ssl.principal.mapping.rules"
 _RULE: Final = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)|)\s*(?:,\s*|$)")
 _GROUP: Final = re.compile(r"\\.|\$([1-9])")
-"""Matches an escaped character or the first digit of a group reference in a replacement."""
+"""A regular expression for the parts of a replacement string that need attention.
+
+It matches either an escaped character, or the start of a group reference such as `$1`.
+"""
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
@@ -71,7 +74,10 @@ def parse_rules(text: str) -> list[MappingRule]:
 
 
 def _replacement(text: str, group_count: int) -> str:
-    """Escape references to missing groups. As in Kafka, `$2` is literal text if the pattern has only one group."""
+    """Escape each reference to a group that the pattern does not have, so that it becomes literal text.
+
+    For example, as in Kafka, `$2` is literal text if the pattern has only one group.
+    """
     return _GROUP.sub(lambda part: f"\\{part[0]}" if 0 < group_count < int(part[1] or 0) else part[0], text)
 
 
@@ -100,10 +106,7 @@ def _header_bytes(element: bytes) -> int:
 
 
 def principal_of(certificate: bytes, rules: Sequence[MappingRule]) -> str | None:
-    """Return the principal for a DER certificate.
-
-    Return None if no rule matches. Kafka rejects such a client.
-    """
+    """Return the principal for a DER certificate, or None if no rule matches. Kafka then rejects the client."""
     from cryptography import x509
 
     subject = subject_text(x509.load_der_x509_certificate(certificate).subject)

@@ -1,6 +1,7 @@
 """Decrypts RC2 (RFC 2268).
 
-Java 8 and OpenSSL 1 use RC2 with 40-bit keys in PKCS #12 files, but `cryptography` supports only 128-bit keys.
+This module is needed because Java 8 and OpenSSL 1 use RC2 with 40-bit keys in PKCS #12 files, but `cryptography`
+supports only 128-bit keys.
 """
 
 from __future__ import annotations

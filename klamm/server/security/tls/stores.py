@@ -30,8 +30,8 @@ _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 class StoreSettings(NamedTuple):
     """The TLS settings of one listener or client.
 
-    `get` returns a key's value, and `name` the full name under which it is set. `properties` are the Java system
-    properties.
+    `get(key)` returns a setting's value. `name(key)` returns the full name under which the setting is set, including
+    any listener prefix. `properties` are the Java system properties.
     """
 
     get: Callable[[str], Any]
@@ -177,7 +177,7 @@ def _open_pkcs12(data: bytes, password: str | None) -> Any:
 
 
 def _safes(data: bytes) -> list[Any]:
-    """Return the safes of a PKCS #12 file, each of which holds several entries."""
+    """Return the "safes" of a PKCS #12 file, which are the containers that hold its keys and certificates."""
     from asn1crypto.pkcs12 import Pfx
 
     try:
