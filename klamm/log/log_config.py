@@ -21,7 +21,10 @@ def _bool(value: object) -> bool:
 
 
 def is_true(text: str | None) -> bool:
-    """Read the stored value of a boolean setting. The metadata keeps it as the user wrote it, for example " True"."""
+    """Parse the stored value of a boolean setting.
+
+    Case and spaces are ignored, because the metadata keeps the value as the user wrote it, for example " True".
+    """
     return text is not None and text.strip().lower() == "true"
 
 
@@ -134,7 +137,8 @@ class LogConfig:
     def __init__(self, values: Mapping[str, Any] | None = None) -> None:
         """Parse `values`, which maps topic config names to strings or typed values. Unknown names are ignored.
 
-        Raises ValueError for a value of the wrong type. Ranges are checked where configs are set.
+        Raises ValueError for a value of the wrong type. Value ranges are not checked here, because they are checked
+        when a config is set.
         """
         values = values or {}
         for name, (attribute, parse, default) in _FIELDS.items():
@@ -149,8 +153,9 @@ class LogConfig:
         self.is_compact = "compact" in self.cleanup_policy
         self.is_delete = "delete" in self.cleanup_policy
         self.max_segment_ms = self.segment_ms
-        """The maximum age of the active segment: `segment.ms`, or `max.compaction.lag.ms` if the topic is compacted and
-        that is lower.
+        """The maximum age of the active segment.
+
+        It is `segment.ms`. For a compacted topic, it is the lower of `segment.ms` and `max.compaction.lag.ms`.
         """
         if self.is_compact and self.max_compaction_lag_ms > 0:
             self.max_segment_ms = min(self.segment_ms, self.max_compaction_lag_ms)

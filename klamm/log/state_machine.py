@@ -1,7 +1,8 @@
-"""Replicated state machines: a command decides on records, which are appended and applied. Responses wait for commit.
+"""The base for state machines that are replicated through a log.
 
-A state machine never reads a clock, draws a random number or does I/O. The `Driver` owns the log, the timers and the
-pending responses.
+A command decides which records to write. The records are then appended and applied, and the command's response waits
+until they are committed. A state machine never reads a clock, draws a random number or does I/O. The `Driver` owns the
+log, the timers and the pending responses.
 """
 
 from __future__ import annotations
@@ -63,11 +64,12 @@ def bound(key: Hashable, command: Command | KeyedCommand) -> Command:
 
 
 class Decision(Generic[R, Rec]):
-    """The result of a command: a response, the records that implement it, and timers to set or cancel.
+    """The result of a command: a response, the records that implement the command, and timers to set or cancel.
 
-    - `response` may be a Reply, for example if a member waits for its group. It is awaited after the commit.
+    - `response` may itself be a pending Reply, for example if a member waits for the rest of its group. The driver then
+      waits for that Reply after the commit.
     - `settled(code)` is called with NONE when the records are committed, or with an error code if the log refuses them.
-      It is never called after the driver is closed. If it returns a decision, the driver executes that.
+      It is never called after the driver is closed. If it returns a decision, the driver executes that decision.
     - If `is_atomic` is False, records that do not fit into one batch are split into several batches.
     - `lasting_timers` are set even if the log refuses the records.
     """
@@ -165,7 +167,7 @@ class Driver(Generic[Rec]):
         self._known_committed = -1
         """The latest value of `_end` that is known to be committed.
 
-        It saves reading the high watermark for each command.
+        It is cached so that commands do not have to read the log's high watermark every time.
         """
         self._timeout_ms, self._client_code = timeout_ms, client_code
         self._parked: deque[_Parked] = deque()
@@ -215,7 +217,7 @@ class Driver(Generic[Rec]):
         return reply
 
     def run(self, command: Callable[[], Decision[R, Rec]]) -> Decision[R, Rec]:
-        """Run `command` now, without waiting for the commit. Raises KafkaError if the command or the log does."""
+        """Run `command` now, without waiting for the commit. Raises KafkaError if the command or the append fails."""
         if self._closed:
             raise KafkaError(self._closed)
         return self._run(command)
@@ -249,7 +251,7 @@ class Driver(Generic[Rec]):
         return True
 
     def _expire(self) -> None:
-        """Fail the responses that have timed out. They are parked in the order of their deadlines."""
+        """Fail the responses that have timed out. These are at the front of `_parked`, which is ordered by deadline."""
         self._expiry = None
         now_ms = self._clock.monotonic_ms()
         for parked in islice(self._parked, self._expired, None):

@@ -57,9 +57,8 @@ class LeaderLog:
 
 
 class QuorumLevel:
-    """Reads and raises the level of kraft.version, which is stored in the quorum's control records.
-
-    Implements `QuorumVersion`.
+    """Implements `QuorumVersion`: reads and raises the level of kraft.version, which is stored in the quorum's control
+    records.
     """
 
     def __init__(self, log: MetadataLog) -> None:
@@ -70,7 +69,9 @@ class QuorumLevel:
         return self._log.raft.kraft_version
 
     def upgrade_kraft_version(self, kraft_version: int, validate_only: bool) -> None:
-        """Ask the Raft leader to raise kraft.version, or only to validate that. Raises KafkaError."""
+        """Ask the Raft leader to raise kraft.version, or only to check whether it could be raised if `validate_only` is
+        true. Raises KafkaError.
+        """
         from klamm.metadata.raft.replica_events import UpgradeKRaftVersion
 
         self._log.step(UpgradeKRaftVersion(self._log.raft.epoch, kraft_version, validate_only))
@@ -132,7 +133,10 @@ class ActiveController:
             return Decision(None, (), timers)
 
         def no_op() -> Decision[None, Message]:
-            """Write a no-op every `metadata.max.idle.interval.ms`, as Kafka does, to show that the controller lives."""
+            """Write a no-op record, which shows that the controller is alive.
+
+            As in Kafka, this repeats every `metadata.max.idle.interval.ms`.
+            """
             return Decision(None, [NoOpRecord()], [SetTimer("no-op", max_idle_interval_ms, no_op)])
 
         def remove_tokens() -> Decision[None, Message]:

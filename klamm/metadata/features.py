@@ -1,7 +1,8 @@
-"""The features of Kafka 4.4: the levels that a node supports, and the initial levels of a cluster of each release.
+"""The features of Kafka 4.4: the levels that a node supports, and the levels with which each release starts a new
+cluster.
 
-Levels of metadata.version: 7 = 3.3-IV3 ... 33 = 4.4-IV2. klamm writes metadata from level 22 (4.0-IV0) on, and reads it
-from level 17 (3.7-IV2) on.
+The levels of metadata.version range from 7 (3.3-IV3) to 33 (4.4-IV2). klamm can write metadata from level 22 (4.0-IV0)
+on, and can read it from level 17 (3.7-IV2) on.
 """
 
 from __future__ import annotations
@@ -34,7 +35,10 @@ METADATA_VERSION_READABLE_MIN = 17
 CORDONED_LOG_DIRS_SINCE = 30
 UNREGISTERED_CONTROLLERS_SINCE = 33
 BOOTSTRAP_SNAPSHOTS_SINCE = 31
-"""The first metadata.version of Kafka 4.4, which reads the initial feature levels from the bootstrap snapshot."""
+"""The first metadata.version level of Kafka 4.4.
+
+Since that release, Kafka reads a new cluster's feature levels from the bootstrap snapshot.
+"""
 
 SUPPORTED: dict[str, VersionRange] = {
     GROUP_VERSION: VersionRange(0, 1),
@@ -140,8 +144,10 @@ def is_lossless(metadata_version: int, other: int) -> bool:
 
 
 def unmet_dependency(name: str, level: int, levels: Mapping[str, int]) -> str | None:
-    """Return an error message if feature `name` at `level` depends on a level that is missing from `levels`, or None
-    (KIP-1022).
+    """Return an error message if feature `name` at `level` requires a level of another feature that `levels` does not
+    have (KIP-1022).
+
+    Return None if all dependencies are met.
     """
     for needed, needed_level in DEPENDENCIES.get((name, level), {}).items():
         if levels.get(needed, 0) < needed_level:
@@ -192,9 +198,11 @@ _LEAVING: Final = "klamm.leaving."
 
 
 def leaving_setting(node_id: int) -> str:
-    """Return the name of the cluster-wide broker config that marks a node as being replaced by a hand-over.
+    """Return the name of the cluster-wide broker config that marks a node as being replaced by `klamm cluster
+    hand-over`.
 
-    The id is part of the name, because Kafka shows the names of unknown configs but hides their values.
+    The node id is part of the config's name instead of its value, because Kafka shows the names of unknown configs but
+    hides their values.
     """
     return f"{_LEAVING}{node_id}"
 

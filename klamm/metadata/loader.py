@@ -1,7 +1,8 @@
-"""Builds the metadata image from committed batches on every node, and calls the publishers in log order.
+"""Builds the metadata image from committed batches on every node, and notifies the publishers in log order.
 
-The active controller passes in the images that it has already built. Other nodes read the batches from their log. The
-records of a transaction take effect when it ends.
+A publisher is a callback that receives each metadata change. On the active controller, the loader is given the images
+that the controller has already built. On other nodes, it reads the batches from the log. The records of a metadata
+transaction take effect when the transaction ends.
 """
 
 from __future__ import annotations

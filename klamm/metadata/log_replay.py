@@ -1,7 +1,8 @@
 """Replays the metadata log: applies its batches to an image, and loads the snapshot and log at startup.
 
-The records of a transaction are applied when it ends. An unfinished transaction is reported and its records are
-dropped, because the next controller aborts it (KIP-868).
+The records of a metadata transaction are applied when the transaction ends (KIP-868). If the log ends within a
+transaction, `is_transaction_open` reports that. The transaction's records are not applied, because the next controller
+will abort it.
 """
 
 from __future__ import annotations
@@ -59,7 +60,10 @@ class LogReplay:
         self.offset, self.epoch = batch.last_offset, batch.partition_leader_epoch
 
     def build(self) -> MetadataImage:
-        """Return the image of all records so far, except an open transaction's, and start a new delta."""
+        """Return the image of all records so far, and start a new delta.
+
+        The records of an open transaction are not included.
+        """
         offset, epoch = self._before_transaction if self.is_transaction_open else (self.offset, self.epoch)
         image = self.delta.build(offset, epoch)
         self.delta = MetadataDelta(image)
@@ -104,9 +108,10 @@ def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
 class ReplayedLog(NamedTuple):
     """The metadata found on disk at startup.
 
-    `snapshots` maps snapshot ids to their sizes in bytes, oldest first. `replay` has the metadata that is known to be
-    committed. Normally that is only the newest snapshot. If this replica is the only voter at the log end, the whole
-    log counts as committed too, and `is_whole` is True.
+    - `snapshots` maps snapshot ids to their sizes in bytes, oldest first.
+    - `replay` has the metadata that is known to be committed. Normally that is only the newest snapshot.
+    - `is_whole` is True if the whole log counts as committed too, because the log's latest voter set has only this
+      replica.
     """
 
     replay: LogReplay
@@ -119,8 +124,9 @@ class ReplayedLog(NamedTuple):
 def _ends_after(snapshot_id: OffsetAndEpoch, log: PartitionLog) -> bool:
     """Return whether the snapshot ends after the log does.
 
-    That happens if a crash has truncated the log, or has interrupted its replacement by the snapshot. As in Kafka, such
-    a log is deleted, because the leader may not have the missing records either, only a snapshot of them.
+    That happens if a crash has truncated the log, or has interrupted the replacement of the log by the snapshot. As in
+    Kafka, such a log is deleted instead of being filled up from the leader, because the leader may have only a snapshot
+    of the missing records.
     """
     epoch = log.epochs.latest_epoch
     if epoch < 0:  # without records only the offset is known

@@ -1,7 +1,8 @@
-"""This node's replica of `__cluster_metadata-0`: feeds inputs to the Raft core and executes its effects.
+"""This node's replica of `__cluster_metadata-0`: feeds inputs to the Raft core, and executes the effects (I/O actions)
+that the core returns.
 
-Effects are executed in order, even if executing one starts another step. All appends of one event loop iteration share
-a sync. The core learns of the finished sync through a separate input, never during an append.
+Effects are executed in order, even if executing an effect feeds another input to the core. All appends of one event
+loop iteration share a sync. The core learns of the finished sync through a separate input, never during an append.
 """
 
 from __future__ import annotations
@@ -99,7 +100,10 @@ class MetadataLog:
         self._effects: deque[Effect] = deque()
         self._is_performing = False
         self._is_waiting = False
-        """Whether the first effect is blocked by a file in use. Later effects depend on it, so they all wait."""
+        """Whether the first queued effect is blocked by a file that is in use.
+
+        The later effects depend on it, so they all wait.
+        """
         self._is_sync_wanted = False
         self._is_closed = False
         self._timer: Timer | None = None
@@ -125,10 +129,10 @@ class MetadataLog:
         self._role_callbacks.append(callback)
 
     def append(self, records: Sequence[Message], metadata_version: int) -> int:
-        """Append all or none of the records as the leader, in the versions that belong to `metadata_version`.
+        """Append the records atomically as the leader. `metadata_version` determines the record versions.
 
-        More than RECORDS_PER_BATCH_MAX records become several batches in one transaction (KIP-868). Raises KafkaError:
-        NOT_CONTROLLER, KAFKA_STORAGE_ERROR, RECORD_LIST_TOO_LARGE.
+        If there are more than RECORDS_PER_BATCH_MAX records, they are written as several batches in one metadata
+        transaction (KIP-868). Raises KafkaError: NOT_CONTROLLER, KAFKA_STORAGE_ERROR, RECORD_LIST_TOO_LARGE.
         """
         if len(records) > RECORDS_PER_BATCH_MAX:
             records = [BeginTransactionRecord(name="Large change"), *records, EndTransactionRecord()]

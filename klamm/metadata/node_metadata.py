@@ -1,7 +1,9 @@
-"""The server's entry point to the metadata: this node's image, its publishers, and the Raft quorum.
+"""The server's entry point to the metadata: this node's metadata image, the callbacks that receive its changes
+(publishers), and the Raft quorum.
 
-Every node reads the metadata log, and the quorum's leader is also the active controller. A sole voter has all committed
-records in its own log, so it elects itself at startup. If the log is empty, it then writes the first records.
+Every node reads the metadata log, and the quorum's leader is also the active controller. If the quorum has only one
+voter, that voter has all committed records in its own log, so it elects itself at startup. If the log is empty, it then
+writes the first records.
 """
 
 from __future__ import annotations
@@ -76,7 +78,7 @@ class MetadataNode:
     ) -> None:
         self.storage = storage
         self.active: ActiveController | None = None
-        """The controller while this node leads the quorum."""
+        """The active controller if this node leads the quorum, and otherwise None."""
         self.incarnation_id = entropy.uuid()
         """A random id that changes with every startup."""
         self._settings = settings
@@ -135,7 +137,10 @@ class MetadataNode:
             check_metadata_version(self.image, read_bootstrap_records(self._log_dirs, self._settings))
 
     def announce(self, controller_endpoints: tuple[Endpoint, ...]) -> None:
-        """Set the controller listeners if their ports were not known earlier. Must be called before `start`."""
+        """Set the controller listeners. This is needed if their ports were not known when this object was created.
+
+        It must be called before `start`.
+        """
         self._settings = self._settings._replace(controller_endpoints=controller_endpoints)
 
     async def start(self) -> None:
@@ -222,7 +227,10 @@ class MetadataNode:
     # -- listeners --
 
     def add_publisher(self, publisher: Publisher) -> None:
-        """Call `publisher(delta, image)` for every change. Must be added before `start`."""
+        """Call `publisher(delta, image)` for every metadata change.
+
+        Publishers must be added before `start` is called.
+        """
         self._loader.add_publisher(publisher)
 
     def on_leader(self, listener: Callable[[], None]) -> None:
@@ -280,7 +288,10 @@ class MetadataNode:
     # -- the active controller --
 
     def _activate(self) -> None:
-        """Start the active controller, once everything before this node's epoch is committed and in the image."""
+        """Start the active controller.
+
+        This is called once all records before this node's leader epoch are committed and in the image.
+        """
         self._epoch_start = None
         storage, settings = self.storage, self._settings
         bootstrap = read_bootstrap_records(self._log_dirs, settings) if not self.image.features else []

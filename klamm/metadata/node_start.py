@@ -138,7 +138,7 @@ def _has_other_servers(settings: MetadataSettings) -> bool:
 
 
 def _is_at(server: tuple[str, int], own: Endpoint) -> bool:
-    """Return whether the address alone shows that `server` is this node's listener `own`."""
+    """Return whether `server` is this node's listener `own`, judging only by host and port, without resolving names."""
     host, port = server
     is_here = host in LOOPBACK and (own.host in LOOPBACK or not own.host.startswith("127."))
     return port == own.port and (host == own.host or is_here)
@@ -177,7 +177,8 @@ def create_raft(
 def read_bootstrap_records(log_dirs: LogDirs, settings: MetadataSettings) -> Sequence[Message]:
     """Return the records that the first controller writes to an empty log.
 
-    Since Kafka 4.4 they are in the metadata log's bootstrap snapshot. Earlier releases use bootstrap.checkpoint.
+    Since Kafka 4.4, they are stored in the metadata log's bootstrap snapshot. Earlier releases store them in
+    bootstrap.checkpoint.
     """
     directory = metadata_directory(log_dirs, settings.metadata_dir).path
     for path in (bootstrap_snapshot(directory), f"{directory}/{BOOTSTRAP_FILE}"):

@@ -89,7 +89,7 @@ def _row(replica: ReplicaProgress, raft: Raft, since_epoch_ms: float, now_ms: in
 
 
 def _time_ms(monotonic_ms: float, since_epoch_ms: float) -> int:
-    """Convert a monotonic time to Unix time, or to -1 if it is minus infinity (never)."""
+    """Convert a monotonic time to Unix time. Minus infinity, which means "never", becomes -1."""
     return -1 if math.isinf(monotonic_ms) else int(monotonic_ms + since_epoch_ms)
 
 

@@ -56,9 +56,10 @@ VERSIONS: dict[type[Message], tuple[tuple[int, int], ...]] = {
     m.PartitionRecord: _PARTITION,
     m.PartitionChangeRecord: _PARTITION,
 }
-"""For each record type, its (minimum metadata.version, record version), newest first.
+"""For each record type, the pairs of (minimum metadata.version, record version to write), newest first.
 
-All other types are written in version 0, except BrokerRegistrationChangeRecord.
+Types that are not listed are written in version 0. The exception is BrokerRegistrationChangeRecord, whose version
+depends on the fields that are set.
 """
 
 

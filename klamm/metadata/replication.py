@@ -1,6 +1,6 @@
 """Executes the effects of the Raft core that involve other replicas: requests, responses, and the follower's log.
 
-Separate from `metadata_log.py` because a single node has to start fast and never needs it.
+This module is separate from `metadata_log.py` so that a single node, which never needs it, starts faster.
 """
 
 from __future__ import annotations
@@ -212,7 +212,11 @@ class MetadataReplication:
         reply.resolve(wire.response_message(value, data))
 
     def _read_failed(self, reply: Reply[Message], error: Exception) -> None:
-        """Fail a fetch after a pause, because the other replica retries at once and the error may last."""
+        """Fail a fetch whose records could not be read.
+
+        The error response is delayed, because the other replica retries immediately and the read is likely to fail
+        again.
+        """
         clock = self._channels.clock
         if (now_ms := clock.monotonic_ms()) >= self._next_read_error_ms:
             self._next_read_error_ms = now_ms + _READ_ERROR_INTERVAL_MS

@@ -13,7 +13,7 @@ from klamm.metadata.scram_keys import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
 
 
 def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCredentialRecord:
-    """Parse a credential argument into its record. Raises ValueError, whose message never has the password."""
+    """Parse a credential argument into its record. Raises ValueError, whose message never contains the password."""
     name, _, rest = text.strip().partition("=")
     if name not in MECHANISMS:
         raise ValueError(f"a SCRAM credential begins with {' or '.join(MECHANISMS)}, not {name[:30]!r}")

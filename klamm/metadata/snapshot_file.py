@@ -67,7 +67,10 @@ def encode_snapshot(
     kraft_version: int = 0,
     voters: VoterSet | None = None,
 ) -> bytes:
-    """Encode a snapshot file. With `kraft_version` 1, `voters` is None if this node does not know them yet."""
+    """Encode a snapshot file.
+
+    `voters` can be None even if `kraft_version` is 1, because this node may not know the voters yet.
+    """
     header = SnapshotHeaderRecord(version=0, last_contained_log_timestamp=last_contained_log_timestamp)
     control: list[tuple[int, Message]] = [(records.CONTROL_SNAPSHOT_HEADER, header)]
     if kraft_version or voters is not None:

@@ -27,10 +27,9 @@ _logger = logging.getLogger(__name__)
 
 
 _CLOSE_BYTES = 1 << 20
-"""The number of bytes logged since the last snapshot at which a clean shutdown writes a new snapshot, to speed up the
-next startup.
+"""A clean shutdown writes a new snapshot if at least this many bytes were logged since the last snapshot.
 
-This is about 15,000 records.
+The snapshot speeds up the next startup. This size is about 15,000 records.
 """
 
 
@@ -83,9 +82,10 @@ class MetadataSnapshots:
         self._last_ms = self._clock.monotonic_ms()
 
     def close(self, image: MetadataImage) -> None:
-        """Write a final snapshot if at least `_CLOSE_BYTES` were logged since the last one.
+        """Write a final snapshot if at least `_CLOSE_BYTES` were logged since the last snapshot.
 
-        The write finishes before the flusher stops. No old snapshots or segments are deleted.
+        The write runs on the flusher thread, and finishes before that thread stops. No old snapshots or segments are
+        deleted.
         """
         self._is_closed = True
         if not self._is_writing and image.offset >= 0 and self._unsnapshotted_bytes() >= _CLOSE_BYTES:

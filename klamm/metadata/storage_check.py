@@ -1,6 +1,7 @@
 """Checks a node's metadata for `klamm log verify`: the log, snapshots, quorum-state and partition directories.
 
-It reads the same files as startup, by the same rules, and reports what would make startup fail or exclude a partition.
+The check reads the same files as startup does, and applies the same rules. It reports the problems that would make
+startup fail or keep a partition from being loaded.
 """
 
 from __future__ import annotations
@@ -123,7 +124,10 @@ def _check_snapshots(disk: Disk, home: DirectoryChecked, report: Report) -> list
 
 
 def _check_offsets(data: bytes) -> None:
-    """Raise ProtocolError unless the batch offsets are consecutive from 0. The checksums do not cover them."""
+    """Raise ProtocolError unless a snapshot's batch offsets are consecutive from 0.
+
+    This check is needed because the checksums do not cover the offsets.
+    """
     expected = 0
     for batch in records.batches(data):
         if batch.base_offset != expected:

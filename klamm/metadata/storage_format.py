@@ -27,14 +27,15 @@ from klamm.tuples import NamedTuple
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 ACCEPT_LOSS = "klamm.accept-loss"
-"""The name of a marker file in a log directory that lets the next startup proceed despite missing data.
+"""The name of a marker file in a log directory. If the file exists, the next startup proceeds even if data is missing.
 
 Kafka ignores the file.
 """
 HANDED_OVER = "klamm.handed-over"
-"""The name of a marker file next to the metadata log of a node that has left its cluster in a hand-over.
+"""The name of a marker file that is placed next to the metadata log when `klamm cluster hand-over` has replaced the
+node.
 
-The file prevents the node from restarting, because the node would come back empty.
+The file prevents the node from restarting, because the node would rejoin its cluster without any data.
 """
 
 
@@ -89,10 +90,11 @@ class FormatOptions(NamedTuple):
 
 
 def open_storage(log_dirs: LogDirs, options: FormatOptions) -> Storage:
-    """Open and lock the directories, and format new ones.
+    """Open and lock the directories, and format the new ones.
 
-    New directories can be added to existing ones. A new directory for the metadata log requires other controllers that
-    have the metadata. Raises StorageError, LogDirError, InvalidMetaProperties, after unlocking the directories.
+    New directories can be added to a node that already has formatted ones. The metadata log's directory may be new only
+    if other controllers have the metadata. On an error, the directories are unlocked, and StorageError, LogDirError or
+    InvalidMetaProperties is raised.
     """
     existing = log_dirs.open()
     try:

@@ -1,8 +1,8 @@
-"""Repairs a node's snapshots, quorum-state and partitions for `klamm log repair`, using its metadata.
+"""Repairs a node's snapshots, quorum-state and partitions for `klamm log repair`, using the node's metadata.
 
 By default, the metadata log is truncated only if the damage is near its end, as after a crash. If valid records follow
-the damage, the log is truncated only with `--cut-metadata`. Those records may create topics, and the next startup would
-exclude the partitions of topics that are missing from the metadata.
+the damage, the log is truncated only if `--cut-metadata` is given. The reason is that those records may create topics,
+and the next startup would not load the partitions of topics that are missing from the metadata.
 """
 
 from __future__ import annotations

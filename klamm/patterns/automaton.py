@@ -1,4 +1,4 @@
-"""Matches names against a regular expression in linear time, yielding to the event loop in between.
+"""Matches names against a regular expression in linear time. Long matches regularly yield to the event loop.
 
 The expression is compiled to an NFA. Matching builds the equivalent DFA lazily, and caches its transitions.
 """
@@ -22,7 +22,10 @@ from klamm.runtime.steps import Pace, Work
 from klamm.tuples import NamedTuple
 
 SIZE_MAX: Final = 100_000
-"""The maximum number of elements after expanding repetitions. A pattern in a request has at most 32,767 characters."""
+"""The maximum number of elements in a pattern after its repetitions are expanded.
+
+For comparison, a pattern in a request has at most 32,767 characters.
+"""
 _REMEMBERED_MAX: Final = 100_000
 """The maximum total number of NFA states in the cached DFA states. Beyond this limit, the cache is cleared."""
 _FINAL: Final = 0
@@ -108,7 +111,9 @@ class Automaton:
 
 
 class _Compiler:
-    """Compiles a syntax tree to an NFA, back to front: `compile` takes a node's successor and returns its
+    """Compiles a syntax tree to an NFA.
+
+    The NFA is built back to front: `compile` takes a syntax node and the state that follows it, and returns the node's
     start state.
     """
 

@@ -48,7 +48,7 @@ Old_South_Arabian Old_Turkic Oriya Osmanya Phags_Pa Phoenician Rejang Runic Sama
 Sundanese Syloti_Nagri Syriac Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh
 Ugaritic Unknown Vai Yi
 """
-"""The scripts of RE2/J besides Latin and Common."""
+"""The names of the Unicode scripts that RE2/J supports, other than Latin and Common."""
 
 
 def unicode_class(name: str) -> CharTest | None:

@@ -1,6 +1,7 @@
 """Parses regular expressions in RE2/J syntax, which Kafka uses for pattern subscriptions.
 
-Python's `re` has a different syntax and can take exponential time, which would block the event loop.
+Python's `re` is not used because it has a different syntax, and because it can take exponential time, which would block
+the event loop.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ class Chars(NamedTuple):
 
 
 class Assertion(NamedTuple):
-    """A zero-width match. `kind` is "start", "end", or a word's "boundary" or "no boundary"."""
+    """A zero-width match. `kind` is "start", "end", "boundary" (a word boundary) or "no boundary"."""
 
     kind: str
 
@@ -54,9 +55,10 @@ Node: TypeAlias = Any
 
 
 class _Level(NamedTuple):
-    """A group whose closing parenthesis has not been reached yet.
+    """A parenthesized group whose closing parenthesis has not been reached yet.
 
-    It has the alternatives parsed so far, and whether case was ignored before the group began.
+    `choices` holds the finished alternatives, and `sequence` holds the alternative that is being parsed.
+    `outer_ignores_case` is whether case was ignored before the group began.
     """
 
     choices: list[Node]
@@ -128,7 +130,10 @@ class _Parser:
         self._add(Chars(classes.changed(char.__eq__, self._ignores_case)))
 
     def _parse_next(self, after_repeat: bool) -> bool:
-        """Parse one element. Returns whether it was a repetition operator or a brace, which RE2/J cannot repeat."""
+        """Parse one element, and return whether it was a repetition operator or an opening brace.
+
+        RE2/J does not allow a repetition operator directly after either of these.
+        """
         start, char = self._at, self._take()
         if char == "(":
             self._open_group()
@@ -179,7 +184,10 @@ class _Parser:
         self._levels.append(_Level([], [], outer))
 
     def _group_flags(self) -> bool:
-        """Parse what follows `(?`. Returns whether a group begins: `(?i)` only sets flags."""
+        """Parse what follows `(?`, and return whether it begins a group.
+
+        For example, `(?i:` begins a group, whereas `(?i)` only sets flags.
+        """
         if self._skip("P<") or self._skip("<"):
             end = self._text.find(">", self._at)
             name = self._text[self._at : end]

@@ -67,4 +67,7 @@ class CommittingGroup(EpochGroup[M]):
             raise KafkaError(self.stale_code(member))
 
     def validate_offset_delete(self) -> None:
-        """Accept OffsetDelete. The caller still protects the offsets of subscribed topics."""
+        """Accept every OffsetDelete.
+
+        The caller still refuses to delete the offsets of topics that a member subscribes to.
+        """

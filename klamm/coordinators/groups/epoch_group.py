@@ -75,7 +75,9 @@ class EpochGroup(Group, Generic[M]):
         self.changes = 0
         """The number of changes since the group was loaded. Comparing it shows whether the group has changed."""
         self.paced: set[str] = set()
-        """The members to which this coordinator has sent a shortened heartbeat interval."""
+        """The ids of the members to which this coordinator has sent a shorter heartbeat interval than the configured
+        one.
+        """
         self._checked: tuple[TopicsImage, int] = EMPTY_TOPICS, 0
 
     @classmethod
@@ -93,7 +95,10 @@ class EpochGroup(Group, Generic[M]):
 
     @abstractmethod
     def apply(self, key: Any, value: Any) -> None:
-        """Apply one of the group's records. The shard itself handles the final tombstone, which removes the group."""
+        """Apply one of the group's records.
+
+        The tombstone that removes the whole group is handled by the shard instead.
+        """
 
     @abstractmethod
     def next_epoch(self) -> CoordinatorRecord:
@@ -117,13 +122,17 @@ class EpochGroup(Group, Generic[M]):
     def has_unchecked_topics(self, topics: TopicsImage) -> bool:
         """Return whether the group's metadata hash must be recomputed.
 
-        That is the case if `topics` is not the image that was last passed to `checked_topics`. It is also the case if
-        the group has not reached the epoch that was passed with it, because that epoch's record was not written.
+        That is necessary in two cases:
+
+        - `topics` differs from the image in the last call of `checked_topics`.
+        - The group has not reached the epoch in that call, because the epoch's record was not written.
         """
         return self._checked[0] is not topics or self.epoch < self._checked[1]
 
     def checked_topics(self, topics: TopicsImage, epoch: int) -> None:
-        """Record that the group's metadata hash in `epoch` is up to date with the image `topics`."""
+        """Record that the group's metadata hash was checked against the image `topics`, and is up to date as of
+        `epoch`.
+        """
         self._checked = topics, epoch
 
     # The `Group` interface
@@ -222,13 +231,19 @@ class MemberTimeouts(Generic[G]):
 
 
 class GroupDescriber(ABC, Generic[G, D]):
-    """Serves the describe API of one group type. A response is delayed until the group state in it is committed."""
+    """Serves the describe API of one group type.
+
+    A response is delayed until the group state that it shows is committed.
+    """
 
     kind: type[G]
     row: ClassVar[Any]
     """The message class that represents a group in the response."""
     without_group: ClassVar[dict[str, Any]] = {"assignor_name": ""}
-    """The values that Kafka puts in this group type's own fields when the response for a group is an error."""
+    """The values of the response fields that are specific to this group type, for a group whose result is an error.
+
+    They match Kafka's.
+    """
     refusal: ClassVar[str] = "The group has described topic(s) that the client is not authorized to describe."
 
     def __init__(self, groups: Groups, topics: GroupTopics, hidden_topics: HiddenTopics) -> None:
@@ -257,8 +272,7 @@ class GroupDescriber(ABC, Generic[G, D]):
 
     @abstractmethod
     def details(self, group: G) -> tuple[dict[str, Any], Collection[str]]:
-        """Return the response fields that are specific to this group type, and the names of the topics that they
-        mention.
+        """Return the response fields that are specific to this group type, and the names of the topics in those fields.
 
         The caller checks whether the client may describe these topics.
         """

@@ -45,7 +45,7 @@ class Group(ABC):
     @property
     @abstractmethod
     def state_name(self) -> str:
-        """The name of the committed state, as clients see it."""
+        """The name of the group's committed state, for example "Stable", as clients see it."""
 
     @property
     def state_filter(self) -> str:
@@ -82,7 +82,9 @@ class Group(ABC):
         return
 
     def validate_offset_commit(self, api_version: int, request: OffsetCommitRequest) -> None:
-        """Check the API version and each partition of an OffsetCommit, which `validate_commit` does not cover."""
+        """Check the parts of an OffsetCommit that `validate_commit` does not cover: its API version and each of its
+        partitions.
+        """
         return
 
     def validate_transactional_commit(self, member_id: str, instance_id: str | None, epoch: int) -> None:

@@ -73,7 +73,10 @@ GROUPS_PER_STEP: Final = 50
 
 
 def _no_share_states() -> ShareStates:
-    """Raise COORDINATOR_NOT_AVAILABLE. This is the default for a coordinator that runs without a broker."""
+    """Raise COORDINATOR_NOT_AVAILABLE.
+
+    This is the default `share_states` callback, which is used if the coordinator runs without a broker.
+    """
     raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE)
 
 
@@ -181,7 +184,10 @@ class GroupCoordinator:
         self.runtime.on_leadership(index, partition)
 
     def on_resigned(self, index: int) -> None:
-        """Unload a partition that this broker no longer leads. Its groups then get NOT_COORDINATOR."""
+        """Unload a partition that this broker no longer leads.
+
+        Requests for its groups then fail with NOT_COORDINATOR.
+        """
         self.runtime.on_resigned(index)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -263,13 +269,19 @@ class GroupCoordinator:
     # Offsets
 
     def prepare_commit(self, request: OffsetCommitRequest) -> Work[PreparedCommit]:
-        """Build an OffsetCommit's records and response in steps, so that `commit_offsets` finishes quickly."""
+        """Build an OffsetCommit's records and response in advance, so that `commit_offsets` finishes quickly.
+
+        The work is split into short steps, so that it does not block the event loop.
+        """
         return PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).in_steps()
 
     def commit_offsets(
         self, context: RequestContext, request: OffsetCommitRequest, prepared: PreparedCommit | None = None
     ) -> OffsetCommitResponse | Reply[OffsetCommitResponse]:
-        """Serve OffsetCommit. The request's topics must have their names set, and their ids if known."""
+        """Serve OffsetCommit.
+
+        The caller must have filled in the name of each topic in the request, and its id if that is known.
+        """
         ready = (
             prepared
             or PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).at_once()
@@ -378,7 +390,10 @@ class GroupCoordinator:
         describe: Callable[[GroupShard, list[str]], Decision[list[R], Entry]],
         failed: Callable[[str, int], R],
     ) -> list[R] | Reply[list[R]]:
-        """Run `describe` on each group's shard. The results are delayed until the group state in them is committed."""
+        """Run `describe` on each group's shard.
+
+        The results are delayed until the group state that they show is committed.
+        """
 
         def ask(ids: list[str]) -> list[R] | Reply[list[R]]:
             return self.runtime.execute(
@@ -403,7 +418,10 @@ class GroupCoordinator:
         return ListGroupsResponse(error_code=errors.NONE, groups=results)
 
     def delete_share_states(self, group_ids: Iterable[str]) -> Work[dict[str, int]]:
-        """Delete the share state of the share groups in `group_ids`. Return the error codes of groups that failed."""
+        """Delete the share coordinator's state for the share groups among `group_ids`.
+
+        Return an error code for each group whose state could not be deleted.
+        """
 
         def is_share_group(group_id: str) -> bool:
             group = self.runtime.read(group_id, lambda shard: shard.groups.get(group_id), lambda _: None)
@@ -413,7 +431,10 @@ class GroupCoordinator:
         return (yield from self.shares.delete_states(share_ids)) if share_ids else {}
 
     def delete_groups(self, group_ids: Iterable[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
-        """Serve DeleteGroups, with one result per distinct group. Call `delete_share_states` first."""
+        """Serve DeleteGroups, and return one result per distinct group.
+
+        The caller must call `delete_share_states` first.
+        """
 
         def delete(ids: list[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
             return self.runtime.execute(

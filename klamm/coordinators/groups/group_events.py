@@ -52,7 +52,10 @@ class GroupEvents:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._events: deque[tuple[Any, ...]] = deque(maxlen=KEPT)
-        """`GroupEvent` fields as plain tuples, which are cheaper to create. Most are never read."""
+        """The events, as plain tuples of the `GroupEvent` fields.
+
+        Tuples are used because they are cheaper to create and most events are never read.
+        """
         self.last = 0
         """The sequence number of the latest event."""
 

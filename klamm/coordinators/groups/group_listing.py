@@ -39,8 +39,8 @@ def described_error(group_id: str, code: int, message: str | None = None, state:
 class GroupListing:
     """Serves DescribeGroups, ListGroups and DeleteGroups for one shard.
 
-    As in Kafka, a group is described or listed only once its creation is committed. The state shown for such a group is
-    its latest one, even if that is not committed yet.
+    As in Kafka, a group is described or listed only once its creation is committed. From then on, its latest state is
+    shown, even if that state is not committed yet.
     """
 
     def __init__(self, groups: Groups, uncommitted: Uncommitted, offsets: OffsetCommands) -> None:
@@ -87,7 +87,7 @@ class GroupListing:
         return changes.decide(results)
 
     def forget(self, group_id: str) -> Decision[None, Entry]:
-        """Delete a group that has been copied to another partition."""
+        """Delete a group and its offsets from this shard after they have been copied to another partition."""
         changes = Changes(is_atomic=False)
         changes.records += self._offsets.tombstones(group_id)
         if group_id in self._groups:

@@ -38,7 +38,7 @@ _NAMES: Final = {
     22: "StreamsGroupCurrentMemberAssignment",
     23: "StreamsGroupTopology",
 }
-"""Record type -> the name of its classes, without `Key` and `Value`."""
+"""Record type -> the name of its key and value classes, without the suffix `Key` or `Value`."""
 _MODULES: Final = {"share": "share_group_records", "streams": "streams_group_records"}
 
 

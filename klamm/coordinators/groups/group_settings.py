@@ -10,7 +10,10 @@ from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE, MetadataImage
 from klamm.tuples import NamedTuple
 
 QUICK_INTERVAL_MS: Final = 100
-"""The heartbeat interval while a group is changing, if the coordinator adapts intervals (see `heartbeats.py`)."""
+"""The short heartbeat interval that members get while their group is changing.
+
+It is used only if the coordinator adapts heartbeat intervals (see `heartbeats.py`).
+"""
 
 
 class GroupConfig(Protocol):
@@ -39,9 +42,10 @@ class ConsumerSettings(NamedTuple):
     """Whether a consumer group becomes a classic group when the last member with the consumer protocol leaves."""
     pattern_refresh_interval_ms: int = 600000
     pattern_refresh_min_interval_ms: int = 10000
-    """The minimum time between two resolutions of a group's regexes, even if topics were created in between.
+    """The minimum time between two attempts to match a group's regexes against the topics, even if topics were created
+    in between.
 
-    Kafka does not make it configurable. With `klamm.lenient`, it is 0.
+    It is not configurable in Kafka. If `klamm.lenient` is set, it is 0.
     """
 
 
@@ -50,7 +54,9 @@ class ShareGroupSettings(NamedTuple):
 
     max_size: int = 200
     initialize_retry_interval_ms: int = 30000
-    """The time after which an unfinished partition initialization is sent to the share coordinator again."""
+    """The time after which the request to initialize a partition is sent to the share coordinator again if it has not
+    succeeded.
+    """
 
 
 class StreamsSettings(NamedTuple):
@@ -60,7 +66,10 @@ class StreamsSettings(NamedTuple):
     """Whether group.coordinator.rebalance.protocols includes "streams"."""
     max_size: int = 2147483647
     repeats_tasks: bool = False
-    """Whether to resend a member's tasks when its heartbeat reports different ones (`klamm.lenient`)."""
+    """Whether to resend a member's assigned tasks if its heartbeat reports different tasks.
+
+    `klamm.lenient` enables this.
+    """
 
 
 class GroupSettings(NamedTuple):
@@ -128,7 +137,7 @@ GroupValues = Callable[[MetadataImage, str], Mapping[str, Any]]
 
 
 def default_values(image: MetadataImage, group_id: str) -> Mapping[str, Any]:
-    """Return Kafka's default group config, for a coordinator that runs without a broker."""
+    """Return Kafka's default group config. It is used if the coordinator runs without a broker."""
     times = {"session.timeout.ms": 45000, "heartbeat.interval.ms": 5000, "assignment.interval.ms": 1000}
     return {
         **{f"{protocol}.{name}": time for protocol in ("consumer", "share", "streams") for name, time in times.items()},
@@ -154,7 +163,7 @@ class GroupTimes(NamedTuple):
     is_paced: bool = False
     """Whether the coordinator may choose shorter heartbeat intervals, see `heartbeats.py`."""
     assignment_interval_ms_max: int = 0
-    """The upper limit when the coordinator lengthens the assignment interval of a large group."""
+    """The longest assignment interval that the coordinator chooses when it lengthens the interval for a large group."""
 
     def assignment_interval_of(self, members: int) -> int:
         """Return the assignment interval for a group with this many members.
@@ -170,7 +179,7 @@ class StreamsValues(NamedTuple):
     """The settings that a streams group's config can override in addition to `GroupTimes`."""
 
     initial_delay_ms: int
-    """How long the first members wait for others before they get tasks."""
+    """How long the first members of an empty group wait for more members to join before tasks are assigned."""
     standbys: int
     required_tags: tuple[str, ...]
     """Client tags that all members should have."""
@@ -181,7 +190,10 @@ class StreamsValues(NamedTuple):
 
 
 class GroupConfigCache:
-    """Caches each group's settings until a dynamic config changes, because every heartbeat needs them."""
+    """Caches each group's settings, because every heartbeat needs them.
+
+    The cache is cleared when a dynamic config changes.
+    """
 
     def __init__(self, values: GroupValues) -> None:
         self._values = values

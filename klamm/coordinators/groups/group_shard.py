@@ -59,7 +59,10 @@ _EPOCH_TYPES: Final = frozenset({"consumer", "share", "streams"})
 
 
 class GroupShard:
-    """The `Shard` implementation for groups. `high_watermark` returns its partition's high watermark."""
+    """The `Shard` implementation for groups.
+
+    The `high_watermark` callback returns the high watermark of the shard's partition.
+    """
 
     def __init__(
         self,
@@ -88,7 +91,7 @@ class GroupShard:
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
-        """The ids of the groups that were force-deleted by a klamm control while they had members.
+        """The ids of the groups that klamm's control API has force-deleted while they still had members.
 
         All shards of a broker share this set.
         """
@@ -167,7 +170,10 @@ class GroupShard:
     def _apply_legacy_offset(
         self, key: g.LegacyOffsetCommitKey, value: g.LegacyOffsetCommitValue | None, producer_id: int
     ) -> None:
-        """Apply an offset record of type 0, which Kafka wrote before 0.9 and which has fewer fields."""
+        """Apply a legacy offset record (type 0).
+
+        Kafka wrote this type before 0.9, and it has fewer fields than the current type.
+        """
         self._apply_offset(
             g.OffsetCommitKey(group=key.group, topic=key.topic, partition=key.partition),
             None
@@ -200,7 +206,10 @@ class GroupShard:
     def _apply_to(
         self, kind: type[EpochGroup[Any]], last: type[Message], key: Any, value: Message | None, producer_id: int
     ) -> None:
-        """Apply a record to a group of class `kind`. A tombstone whose key has class `last` removes the group."""
+        """Apply a record to a group of class `kind`.
+
+        `last` is the key class of the group's main record. A tombstone with such a key removes the group.
+        """
         group_id: str = key.group_id
         group = self.groups.get(group_id)
         if not isinstance(group, kind):
@@ -217,7 +226,9 @@ class GroupShard:
         self.changed(group_id)
 
     def changed(self, group_id: str) -> None:
-        """Increment the change counter of a consumer, share or streams group, and wake the group's held heartbeats."""
+        """Increment the change counter of a consumer, share or streams group, and wake the heartbeats that are waiting
+        for the group to change.
+        """
         if (group := self.epoch_group(group_id)) is not None:
             group.changes += 1
         self.heartbeat_waiters.wake(group_id)
@@ -304,10 +315,10 @@ class GroupShard:
         return changes.decide(None)
 
     def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
-        """Raise UNKNOWN_MEMBER_ID if the request comes from a former member of a force-deleted group. Otherwise return
-        this shard.
+        """Check that a request does not come from a former member of a force-deleted group, and return this shard.
 
-        That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be fatal for them.
+        Raises UNKNOWN_MEMBER_ID for such a member. That error makes clients rejoin, whereas GROUP_ID_NOT_FOUND would be
+        fatal for them.
         """
         if epoch > 0 and group_id in self.dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
             raise KafkaError(errors.UNKNOWN_MEMBER_ID)

@@ -15,7 +15,10 @@ class GroupTopics:
     def __init__(self) -> None:
         self.image: MetadataImage = EMPTY
         self.newest_topic_version = -1
-        """The metadata offset of the latest topic creation. Regexes that were resolved earlier may be outdated."""
+        """The metadata offset of the latest topic creation.
+
+        If a regex was matched against the topics before this offset, the result may be outdated.
+        """
         self._hashes: dict[str, tuple[TopicImage, int]] = {}
 
     def update(self, image: MetadataImage, has_new_topics: bool) -> None:

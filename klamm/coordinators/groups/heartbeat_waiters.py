@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 class HeartbeatWaiters:
     """The heartbeats of one shard whose responses are delayed until their group changes.
 
-    Each heartbeat is woken in a separate step, after the command that changed the group has finished.
+    A heartbeat is not woken by the command that changes its group. Each one is woken afterwards, in a separate step of
+    the event loop.
     """
 
     def __init__(self, steps: Scheduler) -> None:
@@ -27,7 +28,10 @@ class HeartbeatWaiters:
         """A counter of the changes that may affect all groups."""
 
     def watch(self, group_id: str) -> Reply[None]:
-        """Return a reply that resolves on the group's next change. The caller may resolve it earlier."""
+        """Return a reply that is resolved when the group next changes.
+
+        The caller may resolve it earlier to stop waiting.
+        """
         reply: Reply[None] = Reply()
         self._waiting.setdefault(group_id, {})[reply] = None
         reply.then(lambda _: self._forget(group_id, reply))

@@ -1,16 +1,16 @@
-"""Serves the heartbeats of consumer, share and streams groups, and adapts their interval with `klamm.lenient`.
+"""Serves the heartbeats of consumer, share and streams groups, and adapts their interval if `klamm.lenient` is set.
 
-In Kafka, a member learns of a change with its next heartbeat, up to 5 s later. With `klamm.lenient`, the interval is
-100 ms while a group is changing. Once the group is idle, the interval grows to Kafka's, and heartbeats become long
+In Kafka, a member learns of a change with its next heartbeat, up to 5 s later. If `klamm.lenient` is set, the interval
+is 100 ms while a group is changing. Once the group is idle, the interval grows to Kafka's, and heartbeats become long
 polls: the response is held until something changes.
 
-Client behaviour limits this. A response is never held for the whole interval, because librdkafka uses the interval as
-its request timeout, and the Java client busy-polls once it has passed. Both measure the interval from their last
-request, so a held heartbeat covers most of it. However, the Java client restarts its timer when the interval changes,
-and learns nothing until the timer expires. Its interval is therefore changed only rarely.
+A response is never held for the whole interval, because librdkafka uses the interval as its request timeout, and the
+Java client busy-polls once the interval has passed. Both clients measure the interval from their last request, so a
+heartbeat is being held for most of the time. However, when the interval changes, the Java client restarts its timer,
+and learns nothing until the timer expires. A Java client's interval is therefore changed only rarely.
 
-On an overloaded machine, librdkafka's heartbeats time out with such a short interval, and its reconnects add to the
-load. `_OverloadBackoff` then lengthens the interval.
+On an overloaded machine, a short interval makes librdkafka's heartbeats time out, and its reconnects add to the load.
+`_OverloadBackoff` then lengthens the interval.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ R = TypeVar("R")
 S = TypeVar("S")
 
 _EARLY: Final = 0.8
-"""The fraction of the heartbeat interval below which a heartbeat counts as early.
+"""A heartbeat counts as early if it follows the previous one by less than this fraction of the heartbeat interval.
 
-Early heartbeats are answered immediately, not held.
+Early heartbeats are answered immediately instead of being held.
 """
 _JAVA_REST_PER_INTERVAL: Final = 10
-"""The minimum ratio of a group's idle time to a Java client's heartbeat interval.
+"""The minimum ratio of a group's idle time to the heartbeat interval of a Java client.
 
-The interval is doubled whenever the doubled value still meets this ratio. For example, it becomes 200 ms after 2 s of
-idle time.
+A Java client's interval is doubled as soon as the group has been idle for this many times the doubled interval. For
+example, the interval becomes 200 ms after 2 s of idle time.
 """
 _STRAIN_STEP_MS: Final = 500
 """The time window within which several signs of overload count as one."""
@@ -57,9 +57,9 @@ _DOUBLINGS_MAX: Final = 6
 
 
 class _OverloadBackoff:
-    """Tracks the minimum heartbeat interval.
+    """Raises the minimum heartbeat interval while the machine is overloaded.
 
-    It doubles on each sign of overload, and halves after every 20 s without such a sign.
+    The minimum doubles on each sign of overload, and halves after every 20 s without such a sign.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -92,7 +92,10 @@ class _LastHeartbeat(NamedTuple):
 
 
 class Heartbeats:
-    """Serves one broker's heartbeats. `times(group_id, protocol)` returns a group's timeouts and intervals."""
+    """Serves the heartbeats that one broker receives.
+
+    The callback `times(group_id, protocol)` returns a group's timeouts and intervals.
+    """
 
     def __init__(
         self,
@@ -113,10 +116,10 @@ class Heartbeats:
         failed: Callable[[int], R],
         respond: Callable[[R], S],
     ) -> S | Reply[S]:
-        """Run a heartbeat `command` on the group's shard, and hold the response if the group is idle.
+        """Run a heartbeat `command` on the group's shard, and delay the response if the group is idle.
 
-        `respond` converts the result of `command` or `failed` to the response. These callbacks run again if the group
-        changes while the heartbeat is held.
+        `failed` builds the result for an error, and `respond` converts a result to the response. All three callbacks
+        run again if the group changes while the response is delayed.
         """
         group_id = request.group_id
 
@@ -174,7 +177,7 @@ class Heartbeats:
     def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, limit_ms: float) -> Work[None]:
         """Delay a heartbeat response until the group changes or the connection sends another request.
 
-        The wait ends shortly before `limit_ms` at the latest.
+        If neither happens, the wait ends shortly before the time `limit_ms`.
         """
         wait_ms = limit_ms - self._strain.interval_ms / 2 - self._clock.monotonic_ms()
         if wait_ms > 0 and not poll.is_followed:

@@ -1,4 +1,7 @@
-"""Heartbeat checks shared by consumer, share and streams groups. The messages are Kafka's, as clients show them."""
+"""Heartbeat checks shared by consumer, share and streams groups.
+
+The error messages are Kafka's, because clients show them.
+"""
 
 from __future__ import annotations
 
@@ -39,9 +42,10 @@ def require(condition: object, message: str) -> None:
 
 
 def check_epoch(kind: str, member: EpochMember, epoch: int, has_lost_response: bool) -> None:
-    """Raise FENCED_MEMBER_EPOCH if `epoch` is wrong.
+    """Raise FENCED_MEMBER_EPOCH if `epoch`, which the member has sent, is not the member's current epoch.
 
-    The previous epoch is accepted if a response may have been lost.
+    The joining epoch 0 is always accepted. The member's previous epoch is accepted if `has_lost_response` is true,
+    which means that the member may have missed the response with its new epoch.
     """
     if epoch in (JOINS, member.epoch):
         return

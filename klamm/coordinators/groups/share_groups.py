@@ -65,13 +65,16 @@ class ShareGroups:
     def __init__(
         self, runtime: CoordinatorRuntime[GroupShard], heartbeats: Heartbeats, states: Callable[[], ShareStates]
     ) -> None:
-        """`states` returns the share coordinator client, and is only called when that is needed."""
+        """Create the handler. The callback `states` returns the share coordinator client.
+
+        It is called only when a request needs that client.
+        """
         self._runtime, self._heartbeats, self._states = runtime, heartbeats, states
         self._initializing: dict[SharePartitionKey, InitializeShareGroupStateRequest] = {}
         """The latest initialization request for each partition.
 
-        Older requests must not be retried, because a retry after members have started consuming would reset their
-        acknowledgements.
+        Only the latest request may be retried. If an older request were retried after members have started consuming,
+        it would reset their acknowledgements.
         """
         self._new: set[SharePartitionKey] = set()
         """The partitions that are not initialized yet and whose topic is new to their share group."""
@@ -104,8 +107,8 @@ class ShareGroups:
     def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
         """Return the start offsets to send in an initialization request.
 
-        The first request for a topic that is new to the group uses the start offset -1. A retry must use -1 too,
-        although the topic is no longer new by then.
+        The first request for a topic that is new to the group uses the start offset -1. When that request is retried,
+        the topic no longer counts as new, so this method restores the -1.
         """
         starts: dict[bytes, dict[int, int]] = {}
         for topic_id, by_partition in offsets.items():
@@ -166,9 +169,9 @@ class ShareGroups:
         return self._states().send(request, is_needed).map(settle)
 
     def _record(self, group_id: str, command: Callable[[GroupShard], Decision[None, Entry]]) -> None:
-        """Record a share coordinator result in the group's log.
+        """Run `command`, which writes the outcome of a share coordinator request to the group's log.
 
-        If that fails, the next coordinator repeats the request.
+        If the write fails, the next group coordinator repeats the request.
         """
         try:
             self._runtime.run(group_id, command)

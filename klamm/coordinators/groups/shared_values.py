@@ -10,11 +10,17 @@ T = TypeVar("T")
 
 _KEPT: Final = 1000
 _SMALL_SET: Final = 32
-"""The maximum size of a set that is interned. Larger sets are rarely equal, and the cache would keep them alive."""
+"""The maximum size of a set that is interned.
+
+Larger sets are not interned because they are rarely equal, and the cache would keep them in memory.
+"""
 
 
 def shared_set(items: Iterable[T]) -> frozenset[T]:
-    """Return a frozenset of `items`, interned if it is small. Even the smallest frozenset takes 216 bytes."""
+    """Return a frozenset of `items`.
+
+    A small set is interned to save memory, because even the smallest frozenset takes 216 bytes.
+    """
     frozen = frozenset(items)
     return shared(frozen) if len(frozen) <= _SMALL_SET else frozen
 

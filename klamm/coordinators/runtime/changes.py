@@ -18,8 +18,9 @@ class Changes(Decision[Any, Entry]):
     """The records to append and the timers to set for one command.
 
     Each command creates a `Changes`, passes it to the methods that it calls, and turns it into a `Decision` with
-    `decide`. By default, timers are set even if the append fails, because in-memory state has already changed. Pass
-    `if_appended` for timers that belong to persisted state.
+    `decide`. By default, a timer is set even if the append fails, because the command has already changed in-memory
+    state. If a timer belongs to persisted state, pass `if_appended=True`, so that it is set only if the append
+    succeeds.
     """
 
     __slots__ = ()

@@ -1,7 +1,7 @@
 """Appends many records in chunks, for example the tombstones for all offsets of a deleted topic.
 
-A single append could exceed the maximum batch size and block the event loop. These records need not be atomic: after a
-failure, the next cleanup appends the missing ones.
+Chunks are needed because a single append could exceed the maximum batch size and block the event loop. Such records do
+not have to be appended atomically, because after a failure the next cleanup appends the missing records.
 """
 
 from __future__ import annotations
@@ -14,14 +14,17 @@ from klamm.log.state_machine import Decision, Driver
 
 STEPS: Final = 200
 KEY_BYTES: Final = 16384
-"""The total size of the record keys at which a chunk is full. `max.message.bytes` is rarely smaller than this."""
+"""A chunk is full when its record keys total this many bytes.
+
+The value is chosen so that a chunk almost always fits into `max.message.bytes`.
+"""
 
 
 def append_in_chunks(driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]) -> Iterator[None]:
     """Append `records` in chunks, yielding after each chunk. Raises KafkaError if an append fails.
 
-    `records` may contain None to report work that produced no record, which lets this function yield during long scans.
-    Whenever it yields, all records taken from `records` so far have been applied.
+    A None in `records` stands for work that produced no record. It lets this function yield during a long scan that
+    finds nothing. Whenever this function yields, all records that it has taken from `records` have been applied.
     """
     chunk: list[CoordinatorRecord] = []
     size = steps = 0

@@ -42,12 +42,15 @@ class CoordinatorPartition(Protocol):
         ...
 
     def read(self, offset: int, max_bytes: int) -> RecordBytes:
-        """Read whole batches, at least one, starting with the batch that contains `offset`. Empty at the log end."""
+        """Read at least one whole batch, starting with the batch that contains `offset`.
+
+        At the log end, the result is empty.
+        """
         ...
 
     @property
     def leader_epoch(self) -> int:
-        """The epoch of this broker's leadership, which is the coordinator epoch in transaction markers."""
+        """The partition's leader epoch. Transaction markers use it as the coordinator epoch."""
         ...
 
     @property
@@ -100,7 +103,11 @@ class CoordinatorLog:
         compression: int = 0,
         begin_batch: Callable[[int, int], None] | None = None,
     ) -> None:
-        """`compression` is the codec id. `begin_batch` is the shard's `Shard.begin_batch`."""
+        """Create the log.
+
+        `compression` is the id of the compression codec. `begin_batch` is the shard's `begin_batch` method, which is
+        told the offset range of each appended batch.
+        """
         self._partition, self._clock, self._compression = partition, clock, compression
         self._begin_batch = begin_batch
 

@@ -25,15 +25,19 @@ class Producer(NamedTuple):
 
 
 class CoordinatorRecord(NamedTuple):
-    """A record with a typed key and value. `value` is None in a tombstone, and is encoded in `version`."""
+    """A record with a typed key and value.
+
+    `value` is None in a tombstone. `version` is the schema version in which the value is encoded.
+    """
 
     key: Message
     value: Message | None
     version: int = 0
     producer: Producer | None = None
-    """The producer of a transactional record, which only takes effect when the transaction commits. Otherwise None.
+    """The producer that wrote the record in a transaction, or None if the record is not transactional.
 
-    All records in a batch must have the same producer.
+    A transactional record takes effect only when its transaction commits. All records in a batch must have the same
+    producer.
     """
     as_bytes: tuple[bytes, bytes | None] | None = None
     """The encoded key and value, if they have been encoded already."""

@@ -51,9 +51,10 @@ class ShardState(Enum):
 
 
 class ActiveShard(NamedTuple, Generic[S]):
-    """A loaded shard and its driver.
+    """A loaded shard, and the `Driver` that runs the shard's commands.
 
-    `end_offset` is the log end offset when loading finished, and `loaded_ms` is the monotonic time of that moment.
+    `end_offset` is the log end offset at the moment when loading finished, and `loaded_ms` is the monotonic time of
+    that moment.
     """
 
     shard: S
@@ -98,7 +99,10 @@ class CoordinatorRuntime(Generic[S]):
         self._count_partitions, self._image = partition_count, image
         self._partition_count = 0
         self._announced: MetadataImage | None = None
-        """The latest metadata image passed to the shards. Newer ones may be queued behind a load."""
+        """The latest metadata image that was passed to the shards.
+
+        Newer images may be waiting until a shard has finished loading.
+        """
         self._led: dict[int, _LedPartition[S]] = {}
         self._lane = Lane(runtime.steps)
         self.is_closed = False
@@ -217,9 +221,9 @@ class CoordinatorRuntime(Generic[S]):
         led.timer = self._kafka_clock.call_later(self._settings.cleanup_interval_ms, clean_up)
 
     def clean_up_now(self) -> Reply[None]:
-        """Run the cleanup of all shards once pending loads are done.
+        """Run the periodic cleanup of all shards as soon as no shard is loading.
 
-        The reply resolves when the records are appended.
+        The reply resolves when the cleanup's records have been appended.
         """
 
         def clean_up() -> Iterator[None]:
@@ -299,11 +303,11 @@ class CoordinatorRuntime(Generic[S]):
             return failed(error.code)
 
     def is_behind(self, key: str) -> bool:
-        """Return whether the committed state of the shard of `key` may be older than what the previous coordinator
-        showed to clients.
+        """Return whether the shard of `key` may have older committed state than the previous coordinator showed to
+        clients.
 
-        That can happen after a failover: the new leader's high watermark only catches up with the previous leader's
-        once the followers have fetched.
+        That can happen after a failover, because the new leader's high watermark catches up with the previous leader's
+        only once the followers have fetched.
         """
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
         return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
 ENTRIES_PER_STEP: Final = 50
 READ_BYTES_MAX: Final = 262144
-"""The maximum size of one read while loading, even if `load_buffer_size_bytes` is larger.
+"""The maximum size of one read while a shard is loading, even if `load_buffer_size_bytes` is larger.
 
-Disk reads block the event loop.
+The limit is needed because disk reads block the event loop.
 """
 
 

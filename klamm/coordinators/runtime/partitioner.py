@@ -1,6 +1,7 @@
 """Maps keys to partitions of a coordinator's topic.
 
-The rule is part of the file format: a node with another rule would look for groups in the wrong log.
+The mapping must never change, because a node with a different mapping would look for stored groups in the wrong
+partition.
 """
 
 from __future__ import annotations

@@ -16,10 +16,10 @@ Command: TypeAlias = Callable[[], Decision[Any, Entry]]
 
 
 class Shard(Protocol):
-    """The state of one partition of a coordinator's topic: what Kafka calls a CoordinatorShard.
+    """The state of one partition of a coordinator's topic. Kafka calls this a CoordinatorShard.
 
-    Only `apply` changes what is persisted. The commands of a shard are methods that return a `Decision`, with the
-    records to append, the response that waits for their commit, and timers.
+    Only `apply` changes the persisted state. The commands of a shard are methods that return a `Decision`. A `Decision`
+    holds the records to append, the response to send once they are committed, and the timers to set.
     """
 
     def begin_batch(self, base_offset: int, next_offset: int) -> None:
@@ -34,18 +34,27 @@ class Shard(Protocol):
         ...
 
     def loaded(self, image: MetadataImage) -> Iterable[Command]:
-        """Return the commands to run, each in a separate step, now that the log is loaded and the shard is active.
+        """Return the commands to run now that the log is loaded and the shard is active.
 
-        They set timers or finish the previous leader's work, such as transactions whose markers are missing.
+        Each command runs in a separate step.
+
+        The commands set timers, or finish work that the previous leader left unfinished, such as writing missing
+        transaction markers.
         """
         ...
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> Iterable[CoordinatorRecord | None]:
-        """Handle a metadata change after `loaded`. Return records to append with `append_in_chunks`."""
+        """Handle a metadata change, and return the records to append with `append_in_chunks`.
+
+        This is only called after `loaded`.
+        """
         ...
 
     def clean_up(self) -> Iterable[CoordinatorRecord | None]:
-        """Return records to append every `cleanup_interval_ms`, such as tombstones for expired state."""
+        """Return the records of the periodic cleanup, such as tombstones for expired state.
+
+        This is called every `cleanup_interval_ms`.
+        """
         ...
 
     def unloaded(self, code: int) -> None:

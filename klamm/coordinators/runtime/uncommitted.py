@@ -1,7 +1,7 @@
 """Lets readers that do not wait for a commit, such as admin requests and OffsetFetch, see only committed state.
 
-Kafka uses snapshots of its timeline data structures for this. klamm keeps an undo log instead: the previous value of
-each change above the high watermark.
+Kafka uses snapshots of its timeline data structures for this. klamm keeps an undo log instead, which stores the
+previous value for each change above the high watermark.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
 Key: TypeAlias = tuple[str, int] | None
-"""The topic and partition of an offset, or None for the group itself."""
+"""Identifies a value of a group: the (topic, partition) of one of its offsets, or None for the group itself."""
 
 
 class Uncommitted:
@@ -24,7 +24,10 @@ class Uncommitted:
         """(end offset of the batch, group id) for each uncommitted change, oldest first."""
         self._before: dict[str, deque[tuple[Key, Any]]] = {}
         self.is_open = False
-        """Whether the batch being applied is uncommitted. Only then must callers `remember` old values."""
+        """Whether the batch that is being applied is still uncommitted.
+
+        Callers need to call `remember` only if this is true.
+        """
 
     def appended(self, end_offset: int) -> None:
         """Announce the batch that is applied next. `end_offset` is the offset after its last record."""
@@ -32,7 +35,10 @@ class Uncommitted:
         self.is_open = self._forget() < end_offset
 
     def remember(self, group_id: str, key: Key, before: Any) -> None:
-        """Keep a value that is about to change. `before` is None if there is none."""
+        """Save the old value `before` of something that is about to change.
+
+        `before` is None if the change creates the value.
+        """
         self._order.append((self._end_offset, group_id))
         self._before.setdefault(group_id, deque()).append((key, before))
 

@@ -161,7 +161,7 @@ def _prune(shard: ShareShard, partition: CoordinatorPartition) -> Decision[None,
         return _DONE
 
     def committed(code: int) -> None:
-        """Delete the old records, now that the newer snapshots are committed."""
+        """Delete the records below `offset`, now that the snapshots that supersede them are committed."""
         try:
             partition.delete_records(offset)
         except KafkaError as error:

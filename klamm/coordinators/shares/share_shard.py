@@ -94,7 +94,9 @@ class ShareShard:
                 yield tombstone(key) if key.topic_id in deleted and key in self._states else None
 
     def clean_up(self) -> Iterator[CoordinatorRecord | None]:
-        """Write new snapshots for partitions without recent changes, so that `first_needed_offset` advances."""
+        """Yield new snapshots for the share partitions that have not changed recently, so that `first_needed_offset`
+        advances.
+        """
         cold_ms = self._clock.time_ms() - self._settings.cold_snapshot_interval_ms
         if all(state.write_ms <= cold_ms and not state.update_count for state in self._states.values()):
             return  # the log has nothing but snapshots
@@ -110,7 +112,10 @@ class ShareShard:
 
     @property
     def first_needed_offset(self) -> int:
-        """The offset of the oldest snapshot in use. All earlier records are obsolete."""
+        """The offset of the oldest snapshot record that is still some share partition's latest.
+
+        All earlier records are obsolete.
+        """
         return min((state.snapshot_offset for state in self._states.values()), default=self._next_offset)
 
     # -- commands
@@ -128,7 +133,10 @@ class ShareShard:
         return Decision(None, [snapshot_record(key, snapshot_epoch, state_epoch, progress, (), now_ms)])
 
     def read(self, key: SharePartitionKey, leader_epoch: int) -> Decision[ShareReadResult, Entry]:
-        """Return the state for the partition's leader, and fence leaders with an older epoch."""
+        """Return a share partition's state to the partition leader.
+
+        From now on, leaders with an older epoch are fenced.
+        """
         _check_not_negative(partition_id=key.partition, leader_epoch=leader_epoch)
         state = self._get(key, "Read")
         _check_leader(state, leader_epoch)
@@ -185,7 +193,11 @@ class ShareShard:
     def _record(
         self, key: SharePartitionKey, state: ShareState, progress: DeliveryProgress, changed: Sequence[StateBatch]
     ) -> CoordinatorRecord:
-        """Build an update record, or a snapshot record after `updates_per_snapshot` updates."""
+        """Build the record for a write.
+
+        It is an update record, or a snapshot record if `updates_per_snapshot` updates have been written since the last
+        snapshot.
+        """
         is_snapshot = state.update_count >= self._settings.updates_per_snapshot
         batches = list(state.batches) if is_snapshot else []
         merge(batches, changed)

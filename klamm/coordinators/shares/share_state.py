@@ -62,7 +62,7 @@ class ShareState:
         self.highest_leader_epoch = 0
         """The highest leader epoch seen so far. Requests with a lower leader epoch are fenced.
 
-        Unlike `progress.leader_epoch`, this survives reinitialization.
+        Unlike `progress.leader_epoch`, this value is kept when the share partition is initialized again.
         """
 
     def restore(self, value: ShareSnapshotValue, offset: int) -> None:

@@ -1,6 +1,7 @@
-"""State batches, which are offset ranges with one delivery state, and how new ones are merged in.
+"""Defines state batches, and merges new state batches into existing ones.
 
-Where ranges overlap, the higher delivery count wins, then the higher state. This makes duplicate writes harmless.
+A state batch is an offset range whose records have the same delivery state. Where two batches overlap, the one with the
+higher delivery count wins. If the counts are equal, the higher state wins. This rule makes duplicate writes harmless.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ class StateBatch(NamedTuple):
 
 
 def merge(batches: list[StateBatch], new: Iterable[StateBatch]) -> None:
-    """Merge `new` into `batches`, which are in order and do not overlap. Equal neighbours become one batch."""
+    """Merge `new` into `batches` in place. `batches` must be sorted and must not overlap.
+
+    Adjacent batches with the same state and delivery count are joined.
+    """
     for batch in new:
         low = bisect_left(batches, batch.first_offset - 1, key=_last_offset)
         high = low
@@ -50,9 +54,10 @@ def _last_offset(batch: StateBatch) -> int:
 
 
 def _overlaid(old: list[StateBatch], new: StateBatch) -> Iterable[StateBatch]:
-    """Yield the offset ranges that result from laying `new` over `old`, in offset order.
+    """Yield the state batches that result from merging `new` into `old`, in offset order.
 
-    Where batches overlap, the higher delivery count wins, then the higher state.
+    Where two batches overlap, the one with the higher delivery count wins. If the counts are equal, the higher state
+    wins.
     """
     offset = new.first_offset
     """The first offset of `new` that has not been yielded yet."""

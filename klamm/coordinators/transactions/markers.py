@@ -35,9 +35,10 @@ _DONE: Final = frozenset(
         errors.INVALID_PRODUCER_EPOCH,
     }
 )
-"""The error codes after which a marker is not retried, because the partition has no open records of the transaction.
+"""The error codes after which a marker is not sent again, because the partition has no open records of the transaction.
 
-Kafka instead abandons the transaction on INVALID_PRODUCER_EPOCH, which leaves its transactional id blocked.
+For INVALID_PRODUCER_EPOCH, this differs from Kafka. Kafka abandons the transaction on that error, which leaves its
+transactional id blocked.
 """
 
 
@@ -63,7 +64,7 @@ class EndingTransaction:
 
 
 class _PendingMarker(NamedTuple):
-    """The partitions of one transaction that have the same leader."""
+    """A transaction whose marker has yet to be written to `partitions`, which all have the same leader."""
 
     ending: EndingTransaction
     partitions: Sequence[TopicPartition]

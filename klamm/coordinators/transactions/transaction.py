@@ -56,7 +56,10 @@ class InitializedProducer(NamedTuple):
 
 
 class Transaction(NamedTuple):
-    """The current or last transaction of a transactional id. Times are in ms since 1970, -1 for none."""
+    """The current or last transaction of a transactional id.
+
+    Timestamps are in ms since 1970, and are -1 if they are not set.
+    """
 
     producer_id: int
     producer_epoch: int = -1
@@ -72,7 +75,7 @@ class Transaction(NamedTuple):
     It is set if ending this transaction uses up the last epoch of the current producer id.
     """
     last_producer_epoch: int = -1
-    """The epoch before the last bump. It is not persisted, so it is lost on failover."""
+    """The producer epoch before the last epoch bump. It is not persisted, so it is lost on failover."""
     client_version: int = 0
     """The transaction.version whose rules applied when the transaction was begun or ended."""
 

@@ -50,10 +50,10 @@ log = logging.getLogger(__name__)
 COMMIT_TIMEOUT_MS: Final = 30000.0
 IDS_PER_STEP: Final = 50
 MARKER_WAIT_MS: Final = 10.0
-"""How long a new transaction waits for the markers of the previous transaction, before it fails with
-CONCURRENT_TRANSACTIONS.
+"""The longest time that a request for a new transaction waits for the previous transaction's markers to be written.
 
-Writing the markers usually takes less time than this, whereas a client retry takes 20 ms or more.
+After this time, the request fails with CONCURRENT_TRANSACTIONS. Waiting is faster than failing at once, because writing
+the markers usually takes less than this time, whereas a client retry takes 20 ms or more.
 """
 
 Codes: TypeAlias = Mapping[TopicPartition, int]
@@ -80,9 +80,9 @@ class TransactionCoordinator:
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._markers = TransactionMarkers(self._clock, self._leader_of, deps.open_channel, self._complete)
         self.is_paused = False
-        """Whether new transactions must wait.
+        """Whether new transactions are kept from starting.
 
-        A klamm control sets this while it waits for the open transactions to end.
+        klamm's control API sets this flag while it waits for the open transactions to end.
         """
         shard_dependencies = ShardDependencies(
             settings,
@@ -251,7 +251,11 @@ class TransactionCoordinator:
         )
 
     def _when_ended(self, transactional_id: str, ask: Callable[[], R | Reply[R]]) -> R | Reply[R]:
-        """Call `ask()` once the id's previous transaction is complete, or after `MARKER_WAIT_MS`. Return its result."""
+        """Call `ask()` and return its result.
+
+        If the previous transaction of `transactional_id` is still ending, first wait until it is complete, but at most
+        for `MARKER_WAIT_MS`.
+        """
         try:
             ending = self.runtime.shard(transactional_id).ending(transactional_id)
         except KafkaError:

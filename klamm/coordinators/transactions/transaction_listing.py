@@ -50,9 +50,9 @@ def described(transactional_id: str, transaction: Transaction | None) -> Describ
 def transaction_filter(
     request: ListTransactionsRequest, age_ms: Callable[[int], int]
 ) -> tuple[Callable[[Transaction], bool], list[str]]:
-    """Return a predicate that applies the request's filters, except for the regex on transactional ids.
+    """Return a predicate for the request's filters, and the names in its state filter that are not valid states.
 
-    The second result lists the names in the request's state filter that are not valid states.
+    The predicate applies all filters except for the regex on transactional ids.
     """
     states = {STATES[name] for name in request.state_filters if name in STATES}
     unknown = list(dict.fromkeys(name for name in request.state_filters if name not in STATES))

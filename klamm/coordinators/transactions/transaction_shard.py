@@ -155,7 +155,8 @@ class TransactionShard:
     def left_ms(self, transactional_id: str) -> float:
         """Return the time until an open transaction times out.
 
-        With two-phase commit it is infinite, because an external coordinator decides the outcome.
+        If the producer uses two-phase commit, the result is infinite, because an external coordinator decides the
+        outcome.
         """
         transaction = self.transactions[transactional_id]
         if transaction.timeout_ms == NO_TIMEOUT_MS:
@@ -167,8 +168,10 @@ class TransactionShard:
     def init_producer(
         self, transactional_id: str, timeout_ms: int, known: ProducerEpoch | None
     ) -> Decision[ProducerEpoch | None, Entry]:
-        """Return a producer's new id and epoch, or None if it must retry because its open transaction is
-        being aborted.
+        """Handle InitProducerId, and return the producer's new id and epoch.
+
+        If the transactional id has an open transaction, that transaction is aborted and the result is None. The
+        producer must then retry.
         """
         deps, now_ms = self._deps, self._deps.clock.time_ms()
         old = self.transactions.get(transactional_id)

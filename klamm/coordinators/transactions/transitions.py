@@ -1,7 +1,7 @@
 """The transaction state machine, as pure functions from one state to the next.
 
-Each returns the new state, or None if the request is a retry that has already taken effect, and raises KafkaError to
-reject the request. The `new_id` argument allocates a producer id.
+Each function returns the new state, or None if the request is a retry that has already taken effect. It raises
+KafkaError to reject the request. The `new_id` argument is a callback that allocates a producer id.
 """
 
 from __future__ import annotations
@@ -35,10 +35,12 @@ def _is_exhausted(epoch: int) -> bool:
 def begin_producer(
     old: Transaction, timeout_ms: int, known: ProducerEpoch | None, now_ms: int, new_id: Callable[[], int]
 ) -> Transaction:
-    """Apply InitProducerId to an id without an open transaction. Bumping the epoch fences earlier producers.
+    """Apply InitProducerId to a transactional id that has no open transaction.
 
-    `known` is the producer's previous id and epoch if it is recovering from an error (KIP-360). A retry after a lost
-    response gets the same epoch again.
+    This bumps the epoch, which fences earlier producers.
+
+    If the producer is recovering from an error, `known` is its previous id and epoch (KIP-360). If it retries the
+    request because the response was lost, it gets the same epoch as in that response.
     """
     new = old._replace(
         timeout_ms=timeout_ms,
@@ -61,9 +63,9 @@ def begin_producer(
 
 
 def check_known(old: Transaction, known: ProducerEpoch | None) -> None:
-    """Raise PRODUCER_FENCED if `known` belongs to a producer that has been replaced.
+    """Raise PRODUCER_FENCED if the producer id in `known` belongs to a producer that has been replaced.
 
-    The epoch is checked later, by `begin_producer`.
+    The epoch in `known` is checked later, by `begin_producer`.
     """
     if (
         known is not None

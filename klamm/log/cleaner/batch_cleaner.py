@@ -1,9 +1,13 @@
 """Decides for each batch whether compaction removes it, copies it unchanged, or rewrites it with fewer records.
 
 The input is chunks of whole batches, and the output goes to the cleaned segment. The rules are those of Kafka's
-cleaner. A batch's offsets and sequence numbers never change. The last batch of a live producer and the last batch of
-the pass are kept even if they become empty. Tombstones and transaction markers get a delete horizon in their first pass
-(KIP-534). A batch with a wrong CRC fails the pass, because rewriting it would hide the damage.
+cleaner:
+
+- A batch's offsets and sequence numbers never change.
+- The last batch of a live producer and the last batch of the pass are kept, even if they become empty.
+- The first pass that sees a tombstone or a transaction marker sets its delete horizon, which is the time after which
+  it may be removed (KIP-534).
+- A batch with a wrong CRC makes the pass fail, because rewriting the batch would hide the damage.
 """
 
 from __future__ import annotations
@@ -112,7 +116,10 @@ class BatchCleaner:
         self._now_ms, self._advances = now_ms, advances
         self._stats = stats
         self.keeps_legacy_tombstones = True
-        """Whether tombstones in message formats 0 and 1, which have no delete horizon, are too recent to remove."""
+        """Whether tombstones in message formats 0 and 1 are kept because they are too recent.
+
+        These formats cannot store a delete horizon.
+        """
 
     def clean_chunk(self, data: bytes, segment: CleanedSegment) -> int:
         """Clean the whole batches in `data` into `segment`, and return the number of bytes consumed.
@@ -198,7 +205,10 @@ class BatchCleaner:
         return self._rewrite_batch(header, body, kept, horizon_ms, stays_empty, is_control and is_discardable)
 
     def _has_passed(self, horizon_ms: int) -> bool:
-        """Return whether a delete horizon has passed, counting the clock advances made since the horizon was set."""
+        """Return whether a delete horizon has passed.
+
+        If a test has advanced klamm's clock since the horizon was set, the skipped time counts as elapsed.
+        """
         return horizon_ms <= self._now_ms + self._advances.added_ms(horizon_ms - self._delete_retention_ms)
 
     def _rewrite_batch(
@@ -235,8 +245,9 @@ class BatchCleaner:
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
         """Return whether the batch must be kept to preserve its producer's state.
 
-        That is true for the producer's last data batch, which has its last sequence number. If the producer has no data
-        batch left, it is true for the transaction marker with its last epoch.
+        The producer's last data batch must be kept, because it holds the producer's last sequence number. If the
+        producer has no data batch left, the transaction marker that holds the producer's last epoch must be kept
+        instead.
         """
         last = self._producers[header[9]]
         if last.last_data_offset is not None:
@@ -280,7 +291,10 @@ def _emptied(header: BatchHeader) -> bytes:
 
 
 def rebuilt(header: BatchHeader, body: bytes, starts: list[int], horizon_ms: int | None) -> bytes:
-    """Build a batch from the records at the positions `starts` in `body`, with the original's compression."""
+    """Build a batch from the records at the positions `starts` in `body`.
+
+    It is compressed with the same codec as the original batch.
+    """
     fixed = header[8] if header[5] & LOG_APPEND_TIME else None
     rows, base_timestamp, max_timestamp = rewritten(body, starts, header[7], fixed, horizon_ms)
     codec = header[5] & COMPRESSION_MASK

@@ -1,4 +1,4 @@
-"""Chooses the log that is cleaned next: the dirtiest one that is due and not excluded."""
+"""Chooses the log that is cleaned next: the dirtiest log that needs a pass and can be cleaned now."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ _logger = logging.getLogger(__name__)
 
 
 class Candidates:
-    """The logs that the cleaner can choose from: all compacted logs that are neither in progress nor uncleanable."""
+    """The logs that the cleaner can choose from: all compacted logs that are neither being cleaned nor marked as
+    uncleanable.
+    """
 
     def __init__(
         self,
@@ -50,16 +52,17 @@ class Candidates:
         self._checked_ms = -INT64_MAX
 
     def is_cleanable(self, key: TopicPartition, log: PartitionLog) -> bool:
-        """Return whether a log is compacted, still on this node, and neither in progress nor uncleanable."""
+        """Return whether a log is compacted, still on this node, not being cleaned, and not marked as uncleanable."""
         is_free = key not in self._in_progress and key not in self.uncleanable
         return log.config.is_compact and is_free and self._log_dirs.logs.get(key) is log
 
     def dirtiest(
         self, now_ms: int, backoff_ms: float
     ) -> Generator[None, None, tuple[TopicPartition, PartitionLog, Dirtiness] | None]:
-        """Return the next log to clean and its dirty range, or None if no log is due. Yields between logs.
+        """Return the next log to clean and its dirty range, or None if no log needs a pass.
 
-        Kafka scans all logs before every pass. klamm scans them only once per `backoff_ms`.
+        This generator yields to the event loop between logs. Kafka scans all logs before every pass, whereas klamm
+        scans them only once per `backoff_ms`.
         """
         for key in list(self.ordered):
             if (ordered := self._ordered(key, now_ms)) is not None:
@@ -74,7 +77,10 @@ class Candidates:
         return None
 
     def _ordered(self, key: TopicPartition, now_ms: int) -> tuple[TopicPartition, PartitionLog, Dirtiness] | None:
-        """Return the forced pass for `key` if it can start now. Drop the request if there is nothing to clean."""
+        """Return the log and dirty range for the forced pass over `key`, or None if that pass cannot start now.
+
+        If the log has nothing to clean, the request for the forced pass is dropped.
+        """
         if key in self._in_progress:
             return None
         log = self._log_dirs.logs.get(key)
@@ -109,10 +115,10 @@ class Candidates:
         metrics.max_compaction_delay_secs = max_delay_ms // 1000
 
     def _synced_dirtiness(self, key: TopicPartition, log: PartitionLog, now_ms: int) -> Dirtiness | None:
-        """Return the part of a log's dirty range that is already synced, and start a flush for the rest.
+        """Return the part of a log's dirty range that is already synced to disk, and start a flush for the rest.
 
-        Only synced records may replace older ones: a crash could otherwise lose both the old and the new record of a
-        key.
+        Only synced records may replace older records, because a crash could otherwise lose both the old and the new
+        record of a key.
         """
         dirt = self._dirtiness(key, log, now_ms)
         if dirt is None or not is_due(log, dirt) or key in self.ordered:
@@ -193,7 +199,10 @@ class CleanOffsets(dict["TopicPartition", int]):
                     self[key] = min(offset, log.log_end_offset)
 
     def of_directory(self, log_dir: LogDir) -> dict[TopicPartition, int]:
-        """Return the entries for a directory's checkpoint file, lowering any offset beyond its log's end offset."""
+        """Return the entries for a directory's checkpoint file.
+
+        An offset that is beyond its log's end offset is lowered first.
+        """
         self.read()
         offsets = {}
         for key, offset in self.items():

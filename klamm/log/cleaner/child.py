@@ -29,7 +29,10 @@ from klamm.tuples import NamedTuple
 
 _POLL_S: Final = 0.05
 _ROOT: Final = str(PurePath(__file__).parents[3])
-"""The directory that contains the `klamm` package, for the child's PYTHONPATH: klamm may not be installed."""
+"""The directory that contains the `klamm` package.
+
+It is added to the child's PYTHONPATH, because klamm may not be installed.
+"""
 
 
 class _PassRequest(NamedTuple):
@@ -58,7 +61,10 @@ class CleanerChild:
         checkpoint: Callable[[int], None],
         now_ms: Callable[[], float],
     ) -> ChildPass:
-        """Return a pass over a log that runs in the child. The child cleans each segment group on request."""
+        """Return a compaction pass that runs in the child process.
+
+        The child cleans one segment group each time the caller asks for the next.
+        """
         return ChildPass(self, plan, settings, checkpoint, now_ms)
 
     def clean(
@@ -201,7 +207,8 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
 def _wait(orders: IO[bytes], seconds: float) -> None:
     """Sleep for `seconds` to throttle the pass. Exit this process if the parent has exited.
 
-    The parent sends nothing while a group is being cleaned, so a readable pipe means end of file.
+    The parent sends nothing while a group is being cleaned. If the pipe `orders` becomes readable, the parent must
+    therefore have closed it.
     """
     if SYSTEM.wait_readable(orders, seconds):
         os._exit(1)

@@ -1,8 +1,8 @@
 """Writes the output segment of a compaction pass, as `.cleaned` files next to the segments it will replace.
 
-Nothing reads the segment before it is complete. `finish` writes the indexes, syncs the files and gives them the old
-segments' modification time, which time-based retention uses. As in Kafka, an index entry is added at the first batch
-after every `index.interval.bytes`.
+Nothing reads the segment before it is complete. `finish` writes the indexes and syncs the files. It also gives the
+files the old segments' modification time, because time-based retention uses that time. As in Kafka, an index entry is
+added at the first batch after every `index.interval.bytes`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ _WRITE_BYTES: Final = 1 << 20
 
 
 class CleanedTooLarge(Exception):
-    """The cleaned segment outgrew the 32-bit positions of its index. Recompression can make batches larger."""
+    """The cleaned segment has become too large for the 32-bit positions in its index.
+
+    This can happen because recompressed batches may be larger than the originals.
+    """
 
 
 class CleanedSegment:

@@ -1,8 +1,8 @@
 """One compaction pass: builds the offset map from the dirty range, then filters all segments into new ones.
 
-A pass runs off the event loop, and uses only its plan and the disk. Each step yields one cleaned segment, which the
-caller swaps in for its group of old segments before the next step. The `checkpoint` callback runs between chunks. It
-may raise to abort the pass, or sleep to throttle it.
+A pass runs off the event loop, and uses only its plan and the disk. Each step merges a group of old segments into one
+cleaned segment, and yields that segment. Before the next step, the caller replaces the old segments with it. The
+`checkpoint` callback runs between chunks. It may raise to abort the pass, or sleep to throttle the pass.
 """
 
 from __future__ import annotations
@@ -125,13 +125,16 @@ class CleaningPass:
     def _legacy_horizon_ms(self) -> int:
         """Return the delete horizon for tombstones in message formats 0 and 1.
 
-        Such tombstones are removed from segments that were last modified at or before this time.
+        Such a tombstone is removed if its segment was last modified at or before the returned time.
         """
         clean = [segment for segment in self._plan.segments if segment.base_offset < self._plan.first_dirty_offset]
         return self._modified_ms(clean[-1]) - self._plan.delete_retention_ms if clean else 0
 
     def _read(self, segment: PlannedSegment, use: Callable[[bytes], int], position: int = 0) -> None:
-        """Pass a segment to `use` in chunks. `use` returns the size of the whole batches that it has consumed."""
+        """Read a segment in chunks, and pass each chunk to the callback `use`.
+
+        The callback returns how many bytes of whole batches it has consumed.
+        """
         file = self._disk.open(self._stem(segment) + LOG_SUFFIX)
         try:
             while position < segment.size:

@@ -1,9 +1,9 @@
 """The log cleaner: schedules compaction passes on the cleaner threads, and swaps in the cleaned segments.
 
-All decisions are made on the event loop. A round chooses the dirtiest log, whose pass then runs step by step on a
-cleaner thread. After each step the event loop replaces the old segments with the cleaned one, unless the log has
-changed since the pass was planned. Nothing ever waits for a pass: it is aborted if its partition is deleted, truncated
-or taken offline.
+All decisions are made on the event loop. Each round chooses the dirtiest log, whose pass then runs step by step on a
+cleaner thread. After each step, the event loop replaces the old segments with the cleaned segment, unless the log has
+changed since the pass was planned. If a partition is deleted, truncated or taken offline, that operation does not wait
+for the running pass. The pass is aborted instead.
 """
 
 from __future__ import annotations
@@ -45,12 +45,14 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
-"""The minimum size of a pass that runs in a child process.
+"""The minimum total size of the segments for which a pass runs in a child process.
 
 Smaller passes run on the cleaner thread, because starting a child process would take longer than the pass.
 """
 _SWAP_ATTEMPTS: Final = 20
-"""The maximum number of attempts to swap in a cleaned segment while a file is in use.
+"""The maximum number of attempts to swap in a cleaned segment.
+
+An attempt fails if another program has one of the files open.
 
 After the last attempt, the pass is aborted, and a later pass redoes the work.
 """
@@ -110,9 +112,10 @@ class RunningPass:
         self.is_aborted = False
 
     def step(self) -> None:
-        """Clean the next segment group, on the cleaner thread. After the last group, sync the log's directory.
+        """Clean the next segment group. This runs on the cleaner thread.
 
-        Without that sync, a crash could undo the renames of segments that the checkpoint declares clean.
+        After the last group, the log's directory is synced. Without that sync, a crash could undo the renames of
+        segments that the cleaner checkpoint already declares clean.
         """
         self.group = next(self.steps, None)
         if self.group is None:
@@ -150,8 +153,9 @@ class LogCleaner:
     ) -> None:
         """Create the cleaner without starting its threads.
 
-        `new_thread(name)` creates a cleaner thread. `new_child()` creates a child process for large passes, and only
-        works with the real disk. Tests pass `wait(seconds)` to replace the throttle's blocking sleep.
+        - `new_thread(name)` creates a cleaner thread.
+        - `wait(seconds)` replaces the throttle's blocking sleep in tests.
+        - `new_child()` creates a child process for large passes. A child process works only with the real disk.
         """
         self._log_dirs = log_dirs
         self._clock, self._kafka_clock = log_dirs.runtime.clock, log_dirs.runtime.kafka_clock
@@ -223,14 +227,16 @@ class LogCleaner:
     # -- log changes --
 
     def does_retention_of(self, log: PartitionLog) -> bool:
-        """Return whether the cleaner, not `LogDirs`, applies retention to `log`.
+        """Return whether retention is applied to `log` by the cleaner instead of by `LogDirs`.
 
-        That is so if the log is compacted or is being cleaned.
+        The cleaner applies it if the log is compacted or is being cleaned.
         """
         return log.config.is_compact or (log.topic, log.partition) in self.in_progress
 
     def forget(self, key: TopicPartition) -> None:
-        """Drop the state of a partition that is being deleted, so that a new one with its name does not inherit it."""
+        """Drop the cleaner's state for a partition that is being deleted, so that a new partition with the same name
+        does not inherit that state.
+        """
         self._abort(key)
         self._candidates.forget(key)
         self.offsets.read()
@@ -239,7 +245,10 @@ class LogCleaner:
             log.log_dir.checkpoints.write((checkpoint.CLEANER_OFFSET,))
 
     def offsets_of(self, log_dir: LogDir) -> dict[TopicPartition, int]:
-        """Return the entries for a directory's cleaner checkpoint, and abort the passes over truncated logs."""
+        """Return the entries for a directory's cleaner checkpoint file.
+
+        This also aborts the passes over logs in that directory that have been truncated.
+        """
         for worker in self._workers:
             cleaning = worker.cleaning
             if cleaning is not None and cleaning.log.log_dir is log_dir and not self._is_valid(cleaning):
@@ -275,11 +284,13 @@ class LogCleaner:
 
     @property
     def has_caught_up(self) -> bool:
-        """Whether all work that was due at the last `wake` is done."""
+        """Whether the cleaner has finished all passes that were due when `wake` was last called."""
         return all(worker.has_caught_up or worker.is_stopped for worker in self._workers)
 
     def order(self, key: TopicPartition) -> None:
-        """Force a pass over all sealed segments of a log, regardless of its dirty ratio."""
+        """Force a pass over all segments of a log except for the active segment, regardless of the log's
+        dirty ratio.
+        """
         if key not in self._candidates.ordered:
             self._abort(key)
             self._candidates.ordered[key] = 0

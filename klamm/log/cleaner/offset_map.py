@@ -1,8 +1,10 @@
-"""The offset map of a compaction pass: the latest offset of each key, within `log.cleaner.dedupe.buffer.size`.
+"""The offset map of a compaction pass, which stores the latest offset of each key in at most
+`log.cleaner.dedupe.buffer.size` bytes.
 
-It holds as many keys as Kafka's map, which uses 24 bytes per key and fills up to `log.cleaner.io.buffer.load.factor`.
-It starts as a dict, which is fast but needs about ten times as much memory per key. When the dict reaches half of the
-buffer size, it is replaced by a slower hash table with 20 bytes per key, which never exceeds the buffer.
+The map holds as many keys as Kafka's map, which uses 24 bytes per key and fills up to
+`log.cleaner.io.buffer.load.factor`. klamm's map starts as a dict, which is fast but needs about ten times as much
+memory per key. When the dict reaches half of the buffer size, it is replaced by a slower hash table. That table needs
+20 bytes per key, so it never exceeds the buffer.
 """
 
 from __future__ import annotations
@@ -16,7 +18,10 @@ from zlib import crc32
 from klamm.log.cleaner.plan import ENTRY_BYTES, check_map_size
 
 _DICT_ENTRY_BYTES: Final = 240
-"""The estimated memory of one dict entry: a key of 64 bytes and its offset, in a dict that has just been resized."""
+"""The estimated memory use of one dict entry.
+
+The estimate assumes a key of 64 bytes, and a dict that has just been resized.
+"""
 KEY_BYTES_MAX: Final = 63
 """The maximum length of a key that is stored unchanged. Longer keys are stored as a digest of 64 bytes."""
 _SCATTERED_PROBES: Final = 64
@@ -49,7 +54,11 @@ class OffsetMap:
         The keys of all earlier records in the dirty range are in the map.
         """
         self.offsets: dict[bytes, int] = {}
-        """Key -> latest offset. This dict holds the entries until `room` reaches 0, and the hash table takes over."""
+        """Key -> latest offset.
+
+        The entries are kept in this dict until `room` reaches 0. After that, they are kept in the more compact hash
+        table.
+        """
         self._table: _Table | None = None
 
     def __len__(self) -> int:
@@ -57,7 +66,7 @@ class OffsetMap:
 
     @property
     def room(self) -> int:
-        """How many keys may be added directly to `offsets`."""
+        """The number of keys that a caller may still insert directly into the `offsets` dict."""
         if self._table is not None:
             return 0
         return min(self.capacity, self.slots * ENTRY_BYTES // 2 // _DICT_ENTRY_BYTES) - len(self.offsets)
@@ -73,7 +82,10 @@ class OffsetMap:
         return self.offsets.get if self._table is None else self._table.get
 
     def put(self, key: bytes, offset: int) -> bool:
-        """Set the offset of a key. Return False if the map is full, even for an existing key, as Kafka does."""
+        """Set the offset of a key, and return whether that succeeded.
+
+        As in Kafka, it fails if the map is full, even if the key is already in the map.
+        """
         if len(self) >= self.capacity:
             return False
         if self._table is None:
@@ -105,9 +117,10 @@ class OffsetMap:
 
 
 class _Table:
-    """An open-addressing table of three arrays: Python's keyed 64-bit hash of the key, its CRC, and its offset.
+    """An open-addressing hash table that does not store the keys themselves.
 
-    Two keys with the same 96 bits would be treated as one. With five million keys this happens once in 10^16 passes.
+    For each key, three arrays hold Python's keyed 64-bit hash, the CRC, and the offset. Two keys with the same hash and
+    CRC (96 bits) would be treated as one key. If each pass has five million keys, this happens once in 10^16 passes.
     """
 
     __slots__ = ("_crcs", "_hashes", "_offsets", "_slots", "count")

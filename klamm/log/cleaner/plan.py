@@ -26,8 +26,8 @@ ENTRY_BYTES: Final = 24
 SEGMENTS_PER_GROUP: Final = 32
 """The maximum number of segments that are merged into one.
 
-Replacing them takes several renames each, all in one event loop iteration. Retention has a similar limit,
-`SEGMENTS_AT_ONCE`.
+The limit is needed because replacing a segment takes several renames, and all segments of a group are replaced in one
+event loop iteration. Retention has a similar limit, `SEGMENTS_AT_ONCE`.
 """
 
 
@@ -47,12 +47,15 @@ class CleanerSettings(NamedTuple):
 
     @property
     def map_bytes(self) -> int:
-        """The size of each thread's offset map. Kafka's maps are arrays, which limits them to 2 GiB."""
+        """The size of each thread's offset map in bytes.
+
+        It is at most 2 GiB, as in Kafka, where the map is a Java array.
+        """
         return min(self.dedupe_buffer_bytes // self.threads, _INT32_MAX)
 
     @property
     def chunk_bytes(self) -> int:
-        """How much one thread reads at once."""
+        """The number of bytes that one thread reads at once."""
         return max(self.io_buffer_bytes // self.threads // 2, 4096)
 
 
@@ -109,7 +112,7 @@ class Dirtiness(NamedTuple):
     clean_bytes: int
     cleanable_bytes: int
     delay_ms: int
-    """By how much `max.compaction.lag.ms` is exceeded; 0 if it is not."""
+    """The time by which the log has exceeded `max.compaction.lag.ms`, or 0 if it has not exceeded that limit."""
 
     @property
     def ratio(self) -> float:
@@ -119,10 +122,12 @@ class Dirtiness(NamedTuple):
 def dirtiness(
     log: PartitionLog, checkpoint: int | None, now_ms: int, *, end_offset: int = INT64_MAX
 ) -> Dirtiness | None:
-    """Measure the dirty range of a log. Return None if no data precedes the first uncleanable segment.
+    """Measure the dirty range of a log.
 
-    `checkpoint` is the offset up to which the log is clean, or None if it was never cleaned. `end_offset` limits the
-    cleanable range.
+    Return None if there is no data before the first segment that must not be cleaned.
+
+    `checkpoint` is the offset up to which the log is clean, or None if the log was never cleaned. `end_offset` is an
+    upper limit for the range that may be cleaned.
     """
     first_dirty = log.log_start_offset if checkpoint is None else checkpoint
     if not log.log_start_offset <= first_dirty <= log.log_end_offset:
@@ -155,10 +160,10 @@ def _first_ms(log: PartitionLog, segment: LogSegment) -> int:
 
 
 def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[int]:
-    """Yield, for each dirty segment, the time until it reaches the minimum compaction lag, and the time until it
-    reaches the maximum.
+    """Yield the delays after which the log may become due for a pass. Raises OSError.
 
-    A pass may become due at these times. Raises OSError.
+    For each dirty segment, these are the time until it reaches the minimum compaction lag, and the time until it
+    reaches the maximum compaction lag.
     """
     config = log.config
     for segment, following in pairwise(log.segments):
@@ -211,11 +216,11 @@ def prepare_plan(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[]
 def group_segments(
     segments: list[PlannedSegment], index_bytes: list[tuple[int, int]], planned: CleaningPlan
 ) -> list[list[PlannedSegment]]:
-    """Split the segments into groups of adjacent segments, each of which is cleaned into one segment.
+    """Split the segments into groups of adjacent segments. Each group is cleaned into one segment.
 
     As in Kafka, a group stays within `segment.bytes`, `segment.index.bytes` and the 32-bit offset range. klamm also
-    limits the segment count, because the files are renamed on the event loop. `index_bytes` has the sizes of each
-    segment's offset index and time index.
+    limits the number of segments per group, because their files are renamed on the event loop. `index_bytes` holds the
+    sizes of each segment's offset index and time index.
     """
     groups: list[list[PlannedSegment]] = []
     total = offsets = times = 0

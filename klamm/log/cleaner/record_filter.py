@@ -15,7 +15,10 @@ from klamm.tuples import NamedTuple
 
 
 def iter_keys(data: bytes, position: int, end: int, count: int) -> Iterator[tuple[int, bytes | None]]:
-    """Yield (offset delta, key) for each of `count` records. The key is None or in the form of `map_key`."""
+    """Yield (offset delta, key) for each of `count` records.
+
+    The key is converted with `map_key`, or is None if the record has no key.
+    """
     for _ in range(count):
         size, cursor = read_varint(data, position)
         position = cursor + size

@@ -1,7 +1,8 @@
-"""Tracks a log's transactions while a compaction pass reads its batches in order.
+"""Tracks a log's transactions while a compaction pass reads the log's batches in order.
 
-Records of aborted transactions are removed. A marker may be removed if the pass has seen no batch of its transaction,
-which means that an earlier pass has removed them all. These are the rules of Kafka's CleanedTransactionMetadata.
+Records of aborted transactions are removed. A marker may be removed if the pass has seen no batch of the marker's
+transaction, which means that an earlier pass has removed all those batches. These are the rules of Kafka's
+CleanedTransactionMetadata.
 """
 
 from __future__ import annotations

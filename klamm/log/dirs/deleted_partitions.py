@@ -1,8 +1,11 @@
-"""Cleanup after a partition is deleted, which must finish before a new partition with the same name is created.
+"""Cleans up after a partition is deleted. The cleanup must finish before a new partition with the same name is created.
 
-Three things can be left over. The checkpoint files may still have the deleted partition's offsets, which a crash would
-apply to the new partition. Syncs may still be running on the path that the new partition gets. And on a Windows drive,
-the directory cannot be renamed while any program has a file in it open.
+A deleted partition can get in the way of the new one for three reasons:
+
+- The checkpoint files may still have the deleted partition's offsets. After a crash, they would be applied to the new
+  partition.
+- Syncs of the deleted partition may still be running on the path that the new partition gets.
+- On a Windows drive, the old directory cannot be renamed while any program has a file in it open.
 """
 
 from __future__ import annotations
@@ -42,7 +45,10 @@ class DeletedPartitions:
         The value is a list, because a partition that is moving between directories has two logs.
         """
         self._renames: dict[LogDir, dict[TopicPartition, list[Callable[[], None]]]] = {}
-        """Renames to retry because the partition's directory was in use, by log directory and `_path_key`."""
+        """The renames that must be retried because a partition's directory was in use.
+
+        They are indexed by log directory and then by `_path_key`.
+        """
 
     def add(self, log: PartitionLog) -> None:
         """Start tracking a log that was just deleted."""
@@ -97,11 +103,10 @@ class DeletedPartitions:
             self._write(directory)
 
     def settling(self, key: TopicPartition) -> Reply[None] | None:
-        """Return a reply that must resolve before a new partition named `key` can be created, or None if it can be
-        created now.
+        """Return None if a new partition named `key` can be created now, and otherwise a reply to wait for.
 
-        Call this again after the reply has resolved, because there may be more to wait for. The reply fails with
-        FileInUse if the partition can only be created later.
+        Call this method again after the reply has resolved, because there may be more to wait for. The reply fails with
+        FileInUse if a checkpoint file cannot be replaced because it is in use. The caller must then try again later.
         """
         for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
@@ -133,7 +138,9 @@ class DeletedPartitions:
         return reply
 
     def settle_now(self, directory: LogDir, key: TopicPartition) -> None:
-        """Block until the cleanup for `key` is done, so that it can be created in `directory`. Raises OSError."""
+        """Block until the cleanup of the deleted partition `key` is done, so that a new partition with that name can be
+        created in `directory`. Raises OSError.
+        """
         for busy in self._busy.pop(_path_key(key), ()):
             if busy.has_pending_writes:
                 busy.log_dir.writer.drain()
@@ -156,7 +163,7 @@ def _rename_unless_removed(directory: LogDir, rename: Callable[[], None]) -> Non
 def _path_key(key: TopicPartition) -> TopicPartition:
     """Return `key` with its topic in lower case.
 
-    On a case-insensitive file system, `Pay-0` and `pay-0` have the same path, so jobs of a deleted `Pay-0` would write
-    into a new `pay-0`.
+    This is needed because `Pay-0` and `pay-0` have the same path on a case-insensitive file system. Background jobs of
+    a deleted `Pay-0` could otherwise write into a new `pay-0`.
     """
     return key[0].lower(), key[1]

@@ -29,7 +29,7 @@ class Directories:
         self.directories = directories
         self.entropy = entropy
         self.directory_ids: dict[str, bytes] = {}
-        """Path to directory id of every formatted directory that is online."""
+        """The directory id of every formatted log directory that is online, by path."""
         self.cordoned: frozenset[str] = frozenset()
         """Paths of the directories that get no new partitions (KIP-1066)."""
         self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
@@ -43,7 +43,8 @@ class Directories:
     def open(self) -> MetaProperties | None:
         """Lock the directories and return their `meta.properties`, or None if no directory is formatted.
 
-        An unusable directory starts offline. Raises LogDirError if no directory is usable, or InvalidMetaProperties.
+        A directory that is unusable is taken offline. Raises LogDirError if no directory is usable. May also raise
+        InvalidMetaProperties.
         """
         opened = _open_all(self.directories)
         try:
@@ -66,7 +67,10 @@ class Directories:
                 self.directory_ids[directory.path] = directory_id
 
     def take_clean_shutdowns(self) -> dict[str, bool]:
-        """Return whether each directory was shut down cleanly, by path. The first call removes the marker files."""
+        """Return, for each directory's path, whether the directory was shut down cleanly.
+
+        The first call removes the clean shutdown marker files.
+        """
         if self._is_clean is None:
             self._is_clean = {}
             epochs: set[int | None] = set()
@@ -155,9 +159,9 @@ def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
 
 
 def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaProperties | None, dict[str, bytes]]:
-    """Read every `meta.properties`. Return the node's identity, and the formatted directories' ids by path.
+    """Read every `meta.properties`. Return the node's identity, and the id of each formatted directory by path.
 
-    An old file without a directory id gets one. Raises LogDirError.
+    If a file has no directory id because it is in an old format, an id is added to it. Raises LogDirError.
     """
     identity: MetaProperties | None = None
     first = ""

@@ -1,6 +1,7 @@
-"""Moves a replica to another log directory through a future log, whose name ends in `-future` (KIP-113).
+"""Moves a replica to another log directory (KIP-113).
 
-The future log is filled while the current log serves requests, and then replaces it.
+The replica is first copied to a future log, whose directory name ends in `-future`. The current log keeps serving
+requests meanwhile. Once the future log has caught up, it replaces the current log.
 """
 
 from __future__ import annotations
@@ -47,10 +48,10 @@ def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> Partitio
 
 
 def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
-    """Copy about `max_bytes` of the missing batches to `future`, and return the number of bytes copied.
+    """Copy about `max_bytes` of the batches that `future` lacks from `current`, and return the number of bytes copied.
 
-    Truncations and log start offset changes of `current` are applied first. Records that are not written yet are not
-    copied. `future` must have no pending writes. Raises KafkaError.
+    If `current` was truncated or its log start offset has changed, that change is first applied to `future`. Records
+    whose write to `current` is still pending are not copied. `future` must have no pending writes. Raises KafkaError.
     """
     if future.log_end_offset < current.log_start_offset:
         future.truncate_fully(current.log_start_offset)
@@ -87,7 +88,10 @@ def is_caught_up(current: PartitionLog, future: PartitionLog) -> bool:
 
 
 def catch_up(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
-    """Wait for the pending writes of `current` and copy them; returns the number of copied bytes. Raises KafkaError."""
+    """Wait for the pending writes of `current`, and then copy all missing batches to `future`.
+
+    Return the number of bytes copied. Raises KafkaError.
+    """
     copied = 0
     current.log_dir.writer.drain()
     while more := copy_some(current, future, max_bytes):
@@ -97,11 +101,11 @@ def catch_up(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int
 
 
 def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
-    """Replace `current` with `future`, and return the log under its final name.
+    """Replace `current` with `future`, and return the new log, which now has the partition's normal directory name.
 
-    On KAFKA_STORAGE_ERROR, `current` stays in use. This is quick, because `future` is already synced except for its
-    last records. As in Kafka, the new log is renamed before `current` is deleted, so the partition is still served if
-    the old directory fails in between.
+    The replacement is quick, because `future` is already synced except for its last records. If it fails with
+    KAFKA_STORAGE_ERROR, `current` stays in use. As in Kafka, the new log is renamed before `current` is deleted, so
+    that the partition is still served if the old directory fails in between.
     """
     key = current.topic, current.partition
     high_watermark, log_start_offset = current.high_watermark, current.log_start_offset

@@ -73,7 +73,10 @@ def begin_delete(directory: LogDir, name: str, topic: str, index: int, delay_ms:
 
 
 def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str, *, wait: bool = True) -> None:
-    """Rename a partition directory that does not belong to this broker, and keep it. Raises OSError."""
+    """Rename a partition directory that does not belong to this broker, so that its name ends in `-stray`.
+
+    Its files are kept. Raises OSError.
+    """
     target = suffixed_name(topic, index, STRAY_SUFFIX, directory.entropy)
     directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}", wait=wait)
     directory.disk.fsync_directory(directory.path)
@@ -87,7 +90,10 @@ def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str
 
 
 def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -> None:
-    """Resume an unfinished deletion. Stray and future directories are kept, with a warning."""
+    """Handle a suffixed partition directory at startup.
+
+    A `-delete` directory is scheduled for deletion. A `-stray` or `-future` directory is kept, and a warning is logged.
+    """
     path = f"{directory.path}/{name}"
     if parsed.suffix == DELETE_SUFFIX:
         directory.delete_later([path], delay_ms)

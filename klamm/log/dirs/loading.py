@@ -84,7 +84,7 @@ class LogLoader:
         return max(sum(self._threads), 1)
 
     def run(self, io: IoThread) -> Work[None]:
-        """Open all logs on the threads of `io`. Errors of logs are stored, not raised."""
+        """Open all logs on the threads of `io`. If a log cannot be opened, its error is stored instead of raised."""
         with collector_paused():
             ends: list[Reply[None]] = []
             for plan, threads in zip(self.plans, self._threads, strict=True):

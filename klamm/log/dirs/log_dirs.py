@@ -55,9 +55,9 @@ _CHECKPOINTED: Final[dict[str, Callable[[PartitionLog], int | None]]] = {
         log.log_start_offset if log.log_start_offset > log.segments[0].base_offset else None
     ),
 }
-"""How to get a log's entry for each checkpoint file.
+"""For each checkpoint file, the function that returns a log's offset for that file.
 
-The log start offset is omitted if it equals the first segment's base offset.
+A log has no entry in the log start offset checkpoint if that offset equals the base offset of its first segment.
 """
 
 
@@ -72,7 +72,10 @@ class LogDirDescription(NamedTuple):
 
 
 class Cleaner(Protocol):
-    """The interface of `cleaner/log_cleaner.py` that `LogDirs` uses. A protocol avoids an import cycle."""
+    """The part of the log cleaner's interface that `LogDirs` uses.
+
+    It is a protocol in order to avoid an import cycle.
+    """
 
     def does_retention_of(self, log: PartitionLog) -> bool:
         """Return whether the cleaner applies retention to `log`."""
@@ -137,9 +140,10 @@ class LogDirs(Directories):
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Lane(runtime.steps)
         self._deletions = Lane(runtime.steps)
-        """The lane for segment deletions that must wait for a sync.
+        """The `Lane` (a queue of event loop tasks) for segment deletions that must wait for a sync.
 
-        It is separate from the lane of the periodic rounds, so that a slow disk does not delay them.
+        It is separate from the lane for periodic work such as retention checks, so that a slow disk does not delay that
+        work.
         """
         self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
@@ -165,13 +169,14 @@ class LogDirs(Directories):
         progress: Progress | None = None,
         assigned_directory: AssignedDirectory | None = None,
     ) -> None:
-        """Open every partition on the calling thread, and recover it if the last shutdown was unclean. Raises
-        LogDirError.
+        """Open every partition on the calling thread, and recover it if the last shutdown was unclean.
 
         - `config_of` returns a topic's config by name.
         - `progress` is called with (done, total).
-        - `assigned_directory` tells which partitions the metadata assigns to this node. All other partitions become
-          strays.
+        - `assigned_directory` tells which partitions the metadata assigns to this node. The directories of all other
+          partitions are renamed to end in `-stray`.
+
+        Raises LogDirError.
         """
         loading = self.begin_load(self.scan_directories(assigned_directory), config_of, progress)
         run_to_completion(loading.run(InlineIo()))
@@ -235,8 +240,8 @@ class LogDirs(Directories):
     def _add_loaded(self, log: PartitionLog, loading: LogLoader) -> None:
         """Start serving a loaded log.
 
-        If another directory has a copy of the same partition, a non-empty copy is preferred, and then the copy in the
-        directory that the metadata assigns.
+        If another directory has a copy of the same partition, only one copy is served. A non-empty copy is preferred.
+        If that does not decide it, the copy in the directory that the metadata assigns is preferred.
         """
         other = self.get(log.topic, log.partition)
         if other is None:
@@ -308,7 +313,7 @@ class LogDirs(Directories):
     def remove_obsolete(self) -> None:
         """Delete the obsolete files that `open_metadata_log` found. Raises OSError.
 
-        The deletion is deferred so that a refused startup changes no file.
+        The deletion is a separate step so that no file is changed if the node refuses to start.
         """
         for path in sorted(self._obsolete):
             self.disk.remove(path)
@@ -341,9 +346,9 @@ class LogDirs(Directories):
     ) -> PartitionLog:
         """Create a partition's log and return it. If the log exists with the same topic id, return the existing log.
 
-        The log is created in the directory `directory_id`. For a new replica, that id is None or UNASSIGNED_DIR, and
-        the directory with the fewest partitions is used. `is_refill` marks the log as the replacement of a lost
-        replica, until `end_refill` is called.
+        The log is created in the directory with the id `directory_id`. If that id is None or UNASSIGNED_DIR, as it is
+        for a new replica, the directory with the fewest partitions is used. If `is_refill` is true, the log is marked
+        as the replacement of a lost replica until `end_refill` is called.
 
         Raises KafkaError (KAFKA_STORAGE_ERROR or INCONSISTENT_TOPIC_ID).
         """
@@ -402,7 +407,10 @@ class LogDirs(Directories):
         return sorted(free, key=lambda directory: len(self.logs_in[directory])) or online[:1]
 
     def end_refill(self, topic: str, partition: int) -> None:
-        """Remove the refill marker of a lost replica that is back in sync. Raises KAFKA_STORAGE_ERROR."""
+        """Remove the file that marks a log as the replacement of a lost replica, because the log is back in sync.
+
+        Raises KAFKA_STORAGE_ERROR.
+        """
         if (log := self.logs.get((topic, partition))) is not None:
             try:
                 self.disk.remove(f"{log.directory}/{REFILLING}")
@@ -410,8 +418,8 @@ class LogDirs(Directories):
                 raise log.log_dir.fail(error) from error
 
     def settling(self, topic: str, partition: int) -> Reply[None] | None:
-        """Return a reply for the pending cleanup of a deleted partition with this name, or None if no cleanup is
-        pending.
+        """Return a reply that resolves when a deleted partition with this name has been cleaned up, or None if no
+        cleanup is pending.
 
         Wait for the reply before calling `create`, which would otherwise block.
         """
@@ -556,7 +564,10 @@ class LogDirs(Directories):
         self._begin_round("producers", lambda log: log.remove_expired_producers(now_ms))
 
     def set_ages(self, ages: LogAges) -> Iterator[None]:
-        """Set the artificial ages that tests add to logs. Yields after every few logs."""
+        """Set the artificial ages that tests add to the records of logs.
+
+        This generator yields to the event loop after every few logs.
+        """
         for directory in self.directories:
             directory.ages = ages
         for logs in in_parts([*self.logs.values(), *self.futures.values()], _LOGS_PER_STEP):
@@ -578,10 +589,12 @@ class LogDirs(Directories):
         self._begin_round("flush", lambda log: log.flush_if_due(now_ms))
 
     def _begin_round(self, kind: str, work: Callable[[PartitionLog], bool | None]) -> None:
-        """Run `work` on every log, a few per step because there may be thousands.
+        """Start a round that calls `work` on every log.
 
-        Does nothing if the previous round of this `kind` is still running. `work` returns True to be called again for
-        the same log.
+        Because there may be thousands of logs, only a few are handled per step.
+
+        Nothing happens if the previous round of this `kind` is still running. If `work` returns True, it is called
+        again for the same log.
         """
         if kind not in self._running_rounds:
             self._running_rounds.add(kind)
@@ -619,7 +632,10 @@ class LogDirs(Directories):
     # -- shutdown --
 
     def close_unused(self) -> None:
-        """Close after a failed startup that appended nothing. Unlike `close`, this writes no index files."""
+        """Close the directories after a failed startup that has appended nothing.
+
+        Unlike `close`, this writes no index files.
+        """
         if self.metadata_log is not None:
             self.metadata_log.close_files()
             self.metadata_log = None
@@ -628,7 +644,8 @@ class LogDirs(Directories):
     def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
         """Shut down cleanly: wait for the threads, close all logs, write the checkpoints and release the locks.
 
-        If `load` has not finished, a clean directory stays clean, as nothing in it has changed.
+        If `load` has not finished, a directory that was shut down cleanly before keeps that status, because nothing in
+        it has changed.
         """
         self._rounds.close()
         self._deletions.close()
@@ -663,7 +680,7 @@ class LogDirs(Directories):
                 directory.release()
 
     def _close_logs(self, logs: Iterable[PartitionLog]) -> None:
-        """Close logs in parallel, as most of the time is spent in syncs. Raises KafkaError, OSError."""
+        """Close logs in parallel, because most of the time is spent waiting for syncs. Raises KafkaError or OSError."""
         closings = []
         for log in list(logs):
             closing: Reply[None] = Reply()

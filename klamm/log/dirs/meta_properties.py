@@ -21,13 +21,17 @@ class InvalidMetaProperties(Exception):
 
 
 class MissingIdentity(InvalidMetaProperties):
-    """A version 0 file without a cluster id or node id. Kafka refuses to start with such a file."""
+    """A `meta.properties` file of version 0 that lacks the cluster id or the node id.
+
+    Kafka refuses to start with such a file.
+    """
 
 
 class MetaProperties(NamedTuple):
     """The content of `meta.properties`.
 
-    `cluster_id` is any string. `directory_id` is 16 bytes, or None before KIP-858.
+    `cluster_id` can be any string. `directory_id` has 16 bytes, or is None if the file was written before KIP-858 added
+    it.
     """
 
     cluster_id: str

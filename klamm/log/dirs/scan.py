@@ -1,4 +1,7 @@
-"""Scans the log directories at startup. The scan itself only reads, so startup can still be refused after it."""
+"""Scans the log directories at startup.
+
+The scan changes no files, so the node can still refuse to start afterwards and leave everything as it was.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class DirectoryPlan(NamedTuple):
     high_watermarks: dict[TopicPartition, int]
     cleaned: dict[TopicPartition, int]
     unchecked: set[TopicPartition]
-    """Logs that the last shutdown did not close. They are recovered from their first offset."""
+    """The logs that the last shutdown did not close. Recovery reads each of them from its first offset."""
 
 
 class _PartitionDir(NamedTuple):
@@ -78,7 +81,10 @@ class _PartitionDir(NamedTuple):
 
 
 class DirectoryScan:
-    """The partition directories and checkpoints found on a node. `prepare` then renames directories for loading."""
+    """The partition directories and checkpoints that a node has on disk.
+
+    Creating the object only reads them. `prepare` then renames directories as needed for loading.
+    """
 
     def __init__(
         self, directories: Mapping[LogDir, bool], ids: Mapping[str, bytes], assigned_directory: AssignedDirectory | None
@@ -93,7 +99,7 @@ class DirectoryScan:
         self._moved: list[_PartitionDir] = []
         """Future logs that are already in the directory that the metadata assigns to their replica."""
         self._strays: dict[TopicPartition, list[_PartitionDir]] = {}
-        """Non-empty stray directories of replicas that the metadata assigns to this node."""
+        """The non-empty `-stray` directories whose replicas the metadata does assign to this node."""
         self._emptied: list[_PartitionDir] = []
         """The partition directories whose segment files were deleted by something other than the broker."""
         self._dropped: list[_PartitionDir] = []
@@ -203,7 +209,10 @@ class DirectoryScan:
         return False
 
     def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
-        """Finish interrupted deletions and moves, restore strays, and return what to load. Raises LogDirError."""
+        """Prepare the directories for loading, and return a plan of what to load from each. Raises LogDirError.
+
+        This finishes interrupted deletions and moves, and restores the `-stray` directories that are needed again.
+        """
         returning = {entry.path for entry in self._returning}
         for entry in self._others:
             if entry.path not in returning:
@@ -263,8 +272,8 @@ def has_records(disk: Disk, path: str) -> bool:
 def take_offline(directory: LogDir, error: OSError) -> None:
     """Take a directory offline because its logs could not all be loaded.
 
-    If the cause was a lack of file descriptors, raise LogDirError instead. Such an error does not take a directory
-    offline, so the partitions that were not loaded would start empty, without their checkpoints.
+    If the cause was a lack of file descriptors, raise LogDirError instead, so that startup fails. Such an error leaves
+    the directory online, and the partitions that were not loaded would then start empty and lose their checkpoints.
     """
     failure = directory.fail(error)
     if directory.failure is None:

@@ -1,7 +1,8 @@
 """Reads and writes Kafka's checkpoint files, which store one offset per partition of a log directory.
 
 The first line is the version (`0`), the second is the number of entries, and each entry is a line `<topic> <partition>
-<offset>`. The file is replaced atomically. An empty file means no entries: Kafka creates one at every startup.
+<offset>`. The file is replaced atomically. An empty file is valid and has no entries, because Kafka creates empty
+checkpoint files at startup.
 """
 
 from __future__ import annotations
@@ -66,7 +67,10 @@ def number(text: str, bits: int, path: str) -> int:
 
 
 def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """Return the offsets by (topic, partition), which are empty if the file is missing. Raises MalformedCheckpoint."""
+    """Return the offsets in a checkpoint file by (topic, partition).
+
+    If the file is missing, the result is empty. Raises MalformedCheckpoint.
+    """
     try:
         data = disk.read(path)
     except FileNotFoundError:

@@ -1,11 +1,12 @@
 """The `Disk` protocol, through which the log accesses all files, and its real implementation.
 
 Only this module opens, reads, writes, syncs, renames and locks files. All other modules are given a `Disk`. Tests can
-therefore use a disk that loses or tears unsynced writes or fills up, and `--memory` uses one without files
-(`memory_disk.py`). Every failure is an `OSError`.
+therefore substitute a disk that fills up, or that loses or tears unsynced writes. `--memory` substitutes a disk without
+real files (`memory_disk.py`). Every failure is an `OSError`.
 
 A Windows drive, even when mounted in Linux, cannot rename or remove a file that any program has open. That failure is
-reported as EBUSY (`is_busy`). It is the only one that is retried here, for about a second. Callers retry later.
+reported as EBUSY (`is_busy`). It is the only failure that this module retries, for about a second. If the file is still
+in use after that, the caller must retry later.
 """
 
 from __future__ import annotations
@@ -22,15 +23,18 @@ from klamm.system.calls import SYSTEM
 from klamm.system.descriptors import DESCRIPTORS, importing
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
-"""Bytes that may be read in place. Only a writable `memoryview` is changed in place."""
+"""Any bytes-like object that can be read without a copy.
+
+Functions modify a buffer in place only if it is a writable `memoryview`.
+"""
 
 _native = SYSTEM.native_path
 _UNKNOWN_SIZE_BYTES = 65536
 """The read size for files in /proc, which report a size of 0."""
 _PAUSES_S: Final = (0.001, 0.004, 0.015, 0.03, 0.05, *[0.1] * 9)
-"""The pauses between attempts to rename or remove a file in use.
+"""The pauses, in seconds, between attempts to rename or remove a file that is in use.
 
-A virus scanner holds a file for a few milliseconds.
+The first pauses are short because a virus scanner keeps a file open for only a few milliseconds.
 """
 _REFUSALS: Final = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY, errno.ETXTBSY})
 """The errors that Windows, WSL, Docker Desktop, SMB and VirtualBox return for a file in use."""
@@ -63,7 +67,8 @@ class File(Protocol):
     def view(self) -> memoryview:
         """Return a read-only view of the whole file, which stays valid after the file is closed or removed.
 
-        The file must not be truncated afterwards, because touching a missing page of a mapping kills the process.
+        The file must not be truncated afterwards, because the view may be a memory mapping, and accessing a mapped page
+        that no longer exists kills the process.
         """
         ...
 
@@ -87,7 +92,7 @@ class Disk(Protocol):
     def is_memory(self) -> bool:
         """Whether the disk is in memory.
 
-        No call then waits for a device, so threads for writes and syncs would only add overhead.
+        If it is, no call waits for a device, so threads for writes and syncs would only add overhead.
         """
         ...
 
@@ -137,8 +142,8 @@ class Disk(Protocol):
     def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         """Move a file or directory within the file system, replacing an existing file.
 
-        This does not sync (see `fsync_directory`). With `wait=False`, a file in use fails immediately instead of being
-        retried.
+        This does not sync (see `fsync_directory`). If the file is in use, the rename is retried for a short time,
+        unless `wait` is False.
         """
         ...
 
@@ -167,7 +172,10 @@ def is_busy(error: BaseException | None) -> bool:
 
 
 def remove_unless_busy(disk: Disk, path: str) -> bool:
-    """Remove a file that is harmless if it stays for now. Return False if it is in use. Raises OSError."""
+    """Remove a file unless it is in use, and return False if it is in use. Raises OSError.
+
+    Use this only for a file that does no harm if it stays for now.
+    """
     try:
         disk.remove(path, wait=False)
     except OSError as error:

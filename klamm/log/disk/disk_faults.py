@@ -16,14 +16,18 @@ Operation: TypeAlias = Literal[
 ]  # fmt: skip
 """The operations that a fault can target.
 
-`create` is an open that creates the file, `read` includes views, and `list` includes size and existence checks.
+`create` is an `open` call that creates the file. `read` includes calls of `view`, and `list` includes size and
+existence checks.
 """
 
 _CHANGES: Final = frozenset(("create", "write", "truncate", "rename", "remove", "make_directory"))
 
 
 class PowerCut(BaseException):
-    """Raised at the operation chosen by `cut_power_after`. It is not an Exception, so ordinary handlers miss it."""
+    """Raised at the operation chosen by `cut_power_after`.
+
+    It does not derive from Exception, so that `except Exception` does not catch it.
+    """
 
 
 @dataclass
@@ -52,11 +56,17 @@ class DiskFaults:
     """Decides which operations of a disk fail."""
 
     def __init__(self, sleep: Callable[[float], object] | None = None) -> None:
-        """Start without faults. `sleep(ms)` implements slow fsyncs, with a test clock or a real sleep."""
+        """Create a disk without faults.
+
+        The callback `sleep(ms)` makes fsyncs slow. It can advance a test clock or really sleep.
+        """
         self.is_read_only = False
         """If True, every change fails with EROFS."""
         self.capacity_bytes: int | None = None
-        """The total file size at which writes are cut short with ENOSPC."""
+        """The disk's capacity.
+
+        Once the total size of all files reaches it, writes are cut short and fail with ENOSPC.
+        """
         self.fsync_delay_ms = 0.0
         """How long each fsync waits."""
         self.counts: Counter[Operation] = Counter()
@@ -77,9 +87,9 @@ class DiskFaults:
     ) -> Fault:
         """Make `operation` fail with the errno `error` on paths that match the glob pattern `path`.
 
-        The first `skip` matching operations succeed, and the next `times` fail (all of them if None). A failed write
-        still writes `after_bytes`. A failed fsync persists only part of the file, and the rest is never persisted, even
-        if the fsync is repeated.
+        The first `skip` matching operations succeed, and the next `times` operations fail. If `times` is None, all
+        later ones fail. A failed write still writes its first `after_bytes` bytes. A failed fsync persists only part of
+        the file, and the rest is never persisted, even if the fsync is repeated.
         """
         fault = Fault(operation, error, path, skip, times, after_bytes)
         self._faults.append(fault)
@@ -90,7 +100,10 @@ class DiskFaults:
         return self.fail("read", 0, path=path, skip=skip, times=times)
 
     def cut_power_after(self, operations: int) -> None:
-        """Allow this many more operations, then raise PowerCut from each one until `FaultyDisk.power_cut` is called."""
+        """Let the next `operations` operations succeed.
+
+        Every later operation raises PowerCut, until `FaultyDisk.power_cut` is called.
+        """
         self._until_cut = operations
 
     def heal(self) -> None:

@@ -25,9 +25,9 @@ _SPACE: Final = 1 << 40
 class FaultyDisk(DiskFaults):
     """A `Disk` with fault injection. If no faults are injected, it keeps all data until the power is cut.
 
-    `sector_bytes` is the unit that the device writes atomically (512 or 4096). With `is_ordered`, names and sizes reach
-    the disk in call order, and syncing a file also syncs its name, as with the journals of XFS and ext4. Without it,
-    only the POSIX guarantees hold.
+    `sector_bytes` is the unit that the device writes atomically (512 or 4096). If `is_ordered` is true, the disk
+    behaves like the journaling file systems XFS and ext4: changes of file names and sizes reach the disk in call order,
+    and syncing a file also syncs its name. Otherwise, only the POSIX guarantees hold.
     """
 
     is_memory = False
@@ -43,8 +43,10 @@ class FaultyDisk(DiskFaults):
         super().__init__(sleep)
         self.sector_bytes = sector_bytes
         self.keeps_open_names = False
-        """Whether to imitate a Windows drive, which refuses to rename, replace or remove an open or mapped file, or the
-        directory that contains it.
+        """Whether to imitate a Windows drive.
+
+        Such a drive refuses to rename, replace or remove a file that is open or mapped, or a directory that contains
+        such a file.
         """
         self.refusals = 0
         """The number of operations that `keeps_open_names` has refused."""
@@ -149,7 +151,9 @@ class FaultyDisk(DiskFaults):
         raise os_error(errno.ENOENT if node is None else errno.ENOTDIR, path)
 
     def _place(self, path: str) -> tuple[DirectoryNode, str]:
-        """Return a path's parent directory, which must exist, and the path's name as stored there."""
+        """Return a path's parent directory, which must exist, and the last component of the path as that directory
+        spells it.
+        """
         parent, _, name = path.rstrip("/").rpartition("/")
         directory = self._directory(parent)
         return directory, self._stored_name(directory, name)

@@ -1,7 +1,7 @@
-"""The artificial ages that tests have added to records with the `advance` control.
+"""The artificial ages that tests have added to records by calling `advance` in klamm's control API.
 
-Ages are tracked by offset. Producers choose their records' timestamps, so a timestamp does not show whether a record
-was written before an advance.
+An advance makes the existing records older. Those records are identified by offset, not by timestamp, because producers
+choose their own timestamps. A timestamp therefore does not show whether a record was written before an advance.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from klamm.tuples import NamedTuple
 
 
 class Mark(NamedTuple):
-    """One advance of a partition's age.
+    """The effect of one `advance` call on one partition.
 
-    It adds `span_ms` to the age of the records that are below `end_offset` and have a leader epoch up to
+    It adds `span_ms` to the age of the records whose offset is below `end_offset` and whose leader epoch is at most
     `leader_epoch`.
     """
 
@@ -25,10 +25,10 @@ class Mark(NamedTuple):
 
 
 class LogAges(NamedTuple):
-    """All artificial ages of a node.
+    """All artificial ages that tests have added on a node.
 
-    `advances` holds the clock advances, which apply to timestamps that the broker has assigned. `marks` holds the
-    advances of each partition's records, by (topic id, partition).
+    `advances` holds the jumps of the Kafka clock, which make timestamps that the broker has assigned older. `marks`
+    holds the ages that were added to each partition's records, by (topic id, partition).
     """
 
     advances: Advances = Advances()

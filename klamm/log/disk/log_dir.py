@@ -1,8 +1,9 @@
 """One log directory: its lock, health, checkpoints and background I/O.
 
 As in Kafka, a directory whose disk fails stays offline until the next startup, because the disk's content is unknown
-after a failed write or fsync. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR. A file in use or a lack
-of file descriptors is not a disk failure, and such work is retried later.
+after a failed write or fsync. The failed operation is not retried, and all logs in the directory return
+KAFKA_STORAGE_ERROR. An operation that fails because a file is in use or no file descriptor is free is not a disk
+failure. Such an operation is retried later.
 """
 
 from __future__ import annotations
@@ -36,11 +37,11 @@ CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 LOCK: Final = ".lock"
 UNKNOWN_BROKER_EPOCH: Final = -1
 RETRY_MS: Final = 250
-"""The pause before work on a file in use is tried again."""
+"""The pause before an operation is retried if it failed because a file was in use."""
 _DELETE_RETRY_MS: Final = 5000
 _REFUSED_FILES_MAX: Final = 1000
 _OF_LOGS: Final = (checkpoint.RECOVERY_POINT, checkpoint.HIGH_WATERMARK, checkpoint.LOG_START_OFFSET)
-"""The checkpoints whose offsets come from the logs."""
+"""The names of the checkpoint files whose offsets come from the logs themselves, not from the cleaner."""
 
 
 class LogDirError(Exception):
@@ -121,7 +122,10 @@ class LogDir:
             self.failure = error
 
     def _make(self) -> None:
-        """Create the directory and its parents, and sync the new names, because synced files will depend on them."""
+        """Create the directory and its parents, and sync the new directory entries.
+
+        Without that sync, a power cut could lose the directory together with the synced files in it.
+        """
         missing = self._made = []
         path = self.path.rstrip("/")
         while path.strip("/") and not path.endswith(":") and not self.disk.exists(path):  # up to a root or a drive
@@ -147,14 +151,19 @@ class LogDir:
             lock.release()
 
     def _remove_if_unused(self) -> None:
-        """Remove the directories that `open` created if they are still empty, so a refused startup leaves nothing."""
+        """Remove the directories that `open` created if they are still empty, so that a node that refuses to start
+        leaves nothing behind.
+        """
         for path in self._made:
             if self.disk.list_directory(path) != ([LOCK] if path == self._made[0] else []):
                 return
             self.disk.remove_tree(path)
 
     def other_case_of(self, name: str) -> str | None:
-        """Return an existing name that differs from `name` only in case and collides with it. Raises OSError."""
+        """Return the name of an existing entry that collides with `name` because the two differ only in case, or None.
+
+        Raises OSError.
+        """
         if not self.ignores_case or not self.disk.exists(f"{self.path}/{name}"):
             return None
         others = (other for other in self.disk.list_directory(self.path) if other != name)
@@ -163,7 +172,8 @@ class LogDir:
     def take_clean_shutdown(self) -> int | None:
         """Read and remove the clean shutdown marker.
 
-        Return its broker epoch (-1 if it has none), or None after an unclean shutdown.
+        Return the broker epoch in the marker, or -1 if the marker has no epoch. Return None if there is no marker,
+        which means that the shutdown was unclean.
         """
         path = f"{self.path}/{CLEAN_SHUTDOWN}"
         try:
@@ -194,11 +204,11 @@ class LogDir:
             return {}
 
     def recovery_point_lowered(self, *, is_start_lower: bool = False) -> None:
-        """Rewrite the recovery point checkpoint after a log was truncated below its recovery point. Call this before
-        the next append.
+        """Rewrite the recovery point checkpoint after a log was truncated below its recovery point.
 
-        Set `is_start_lower` if the log was also truncated below its log start offset, so that this checkpoint is
-        lowered too. Otherwise, recovery would find a start offset beyond the log's end, and delete all records.
+        The caller must do this before the next append. It must set `is_start_lower` if the log was also truncated below
+        its log start offset, so that the log start offset checkpoint is lowered too. Otherwise, recovery would find a
+        start offset beyond the log's end, and delete all records.
         """
         if self.on_recovery_point_lowered is not None:
             self.on_recovery_point_lowered(self, is_start_lower)
@@ -236,9 +246,12 @@ class LogDir:
             _logger.warning("cannot rename or remove %s while a program has it open; klamm keeps trying", path)
 
     def fail_unless_deleted(self, error: OSError, directory: str) -> KafkaError | None:
-        """Call `fail`, or return None if the error only means that the partition's directory was deleted.
+        """Handle `error` like `fail`, unless it only means that the partition's directory was deleted.
 
-        The disk must confirm that the directory is missing, because a failed disk also reports files as not found.
+        In that case, return None.
+
+        A "not found" error alone is not enough, because a failed disk also reports files as not found. This method
+        therefore checks that the directory is really missing.
         """
         if isinstance(error, FileNotFoundError):
             try:
@@ -264,7 +277,10 @@ class LogDir:
         self._call_later(self.retry_clock, RETRY_MS, work)
 
     def delete_later(self, paths: list[str], delay_ms: int) -> None:
-        """Remove renamed files or directories after `file.delete.delay.ms`, as reads may still use them."""
+        """Remove renamed files or directories after `delay_ms` (`file.delete.delay.ms`).
+
+        The delay is needed because reads may still use them.
+        """
         self._call_later(self.clock, delay_ms, lambda: self._delete(paths))
 
     def _call_later(self, clock: Clock, delay_ms: int, work: Callable[[], None]) -> None:
@@ -319,7 +335,10 @@ class DirCheckpoints:
         Until then, a checkpoint write keeps the existing entries of the logs that are not loaded yet.
         """
         self.cleaned: Callable[[], Mapping[TopicPartition, int]] | None = None
-        """Returns the cleaner's offsets for CLEANER_OFFSET. Without a cleaner that file is not written."""
+        """A callback that returns the cleaner's offsets for the CLEANER_OFFSET checkpoint.
+
+        If there is no cleaner, it is None and that file is not written.
+        """
         self._directory = directory
         self._requested: set[str] = set()
         self._waiting: list[Reply[None]] = []
@@ -328,10 +347,10 @@ class DirCheckpoints:
         """The error of the last write on the flusher."""
 
     def write(self, names: Iterable[str] = _OF_LOGS) -> Reply[None]:
-        """Write the named checkpoints on the flusher, with the offsets from the moment the write starts.
+        """Write the named checkpoints on the flusher thread. The offsets are taken at the moment when the write starts.
 
-        The reply resolves when the files are synced. An OSError takes the directory offline and becomes
-        KAFKA_STORAGE_ERROR.
+        The reply resolves when the files are synced. If an OSError occurs, the directory goes offline and the reply
+        fails with KAFKA_STORAGE_ERROR.
         """
         reply: Reply[None] = Reply()
         self._requested.update(names)
@@ -375,7 +394,10 @@ class DirCheckpoints:
         return name != checkpoint.CLEANER_OFFSET or self.cleaned is not None
 
     def _offsets(self, name: str) -> dict[TopicPartition, int]:
-        """Return the entries of one checkpoint. The metadata log's high watermark is left to the Raft quorum."""
+        """Return the entries of one checkpoint file.
+
+        The metadata log's high watermark is omitted, because the Raft quorum determines it.
+        """
         if name == checkpoint.CLEANER_OFFSET:
             return {} if self.cleaned is None else dict(self.cleaned())
         logs = self.offsets_of_logs(name)

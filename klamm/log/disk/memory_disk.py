@@ -17,9 +17,11 @@ _SPACE = 1 << 40
 
 
 class _Node:
-    """The bytes of one file. `frozen` is a copy for views, dropped at the next change.
+    """The bytes of one file.
 
-    `size` may exceed the length of `data`: the rest are zeros, which take no memory (`log.preallocate`).
+    `frozen` is a copy of the content from which views are made. It is dropped when the file next changes. If the file
+    is preallocated (`log.preallocate`), `size` exceeds the length of `data`. The missing bytes are zeros, which take no
+    memory.
     """
 
     __slots__ = ("_size", "data", "frozen", "modified_ms")

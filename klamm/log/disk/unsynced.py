@@ -1,7 +1,7 @@
 """Models which file contents and names survive a power cut, for `FaultyDisk`.
 
-A file stores its content at the last sync and all later changes. A directory stores its synced names, and the file
-system has one list of unsynced name changes. All randomness comes from the `entropy` arguments.
+A file stores the content that it had at its last sync, and a list of all later changes. A directory stores its synced
+names, and the file system has one list of unsynced name changes. All randomness comes from the `entropy` arguments.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class FileNode:
 
     def __init__(self) -> None:
         self.data = bytearray()
-        """The content for reads: the page cache."""
+        """The content that reads return. It corresponds to the page cache."""
         self.synced = b""
         """The content on the disk after the last sync."""
         self.changes: list[Change] = []
@@ -85,9 +85,11 @@ class FileNode:
         return self._torn(entropy, sector_bytes, is_ordered)
 
     def _torn(self, entropy: Entropy, sector_bytes: int, is_ordered: bool) -> bytes:
-        """Return a torn content, in which each sector and the file size are from independent random points in time.
+        """Return the content after a torn write: each sector, and also the file size, is taken from its own random
+        point in time.
 
-        With `is_ordered`, writes after a truncation reach the disk only if the truncation does (XFS, ext4).
+        If `is_ordered` is true, the writes after a truncation reach the disk only if the truncation does, as on XFS and
+        ext4.
         """
         changes = self.changes
         size_known = entropy.randrange(len(changes) + 1)  # changes from this one on did not change the size
@@ -166,7 +168,10 @@ class DirectoryNode:
 Node: TypeAlias = FileNode | DirectoryNode
 
 Entry: TypeAlias = tuple[DirectoryNode, str, Node | None]
-"""A name in a directory, and its new node (None: removed)."""
+"""One name change: (directory, name, the node that the name now refers to).
+
+The node is None if the name was removed.
+"""
 
 Step: TypeAlias = tuple[Entry, ...]
 """The name changes that one create, remove or rename makes atomically."""
@@ -175,9 +180,9 @@ Step: TypeAlias = tuple[Entry, ...]
 class DirectoryTree:
     """The directory tree of a file system, and its unsynced name changes.
 
-    With `is_ordered`, names are journaled (XFS, ext4): a change is on the disk only if all earlier ones are, and
-    syncing a file syncs its name. Without it, only the POSIX guarantees hold: a name is saved only by syncing its
-    directory, and changes to different names may reach the disk in any order.
+    If `is_ordered` is true, name changes are journaled, as on XFS and ext4: a change is on the disk only if all earlier
+    changes are, and syncing a file also syncs its name. Otherwise, only the POSIX guarantees hold: a name is saved only
+    by syncing its directory, and changes to different names may reach the disk in any order.
     """
 
     def __init__(self, *, is_ordered: bool) -> None:
@@ -195,7 +200,7 @@ class DirectoryTree:
     def sync_file(self, node: FileNode) -> None:
         """Sync the name changes that an fsync of this file also makes durable.
 
-        Without a journal (`is_ordered`), there are none.
+        There are such changes only if the file system has a journal, that is, if `is_ordered` is true.
         """
         if self.is_ordered and self.pending:
             self._sync(lambda step: any(entry[2] is node for entry in step))

@@ -1,8 +1,9 @@
 """A log's leader epochs and their start offsets, like Kafka's LeaderEpochFileCache (`leader-epoch-checkpoint`).
 
-Both epochs and start offsets are strictly increasing. The file is written on flush, roll, truncation and close
-(`unwritten`). After a crash it may be outdated, and may even predate a truncation. Entries from the recovery point on
-are therefore trusted only if the batches confirm them (`doubt_from`, `confirm`).
+Both epochs and start offsets are strictly increasing. The file is written only on flush, roll, truncation and close
+(see `unwritten`). After a crash it may therefore be outdated, and may even predate a truncation. For that reason,
+recovery trusts the entries from the recovery point on only if the batches confirm them (see `doubt_from` and
+`confirm`).
 """
 
 from __future__ import annotations
@@ -82,8 +83,9 @@ class LeaderEpochs:
         self.truncate_from_end(offset)
 
     def confirm(self, epoch: int, offset: int, end_offset: int) -> None:
-        """Record that recovery found the first batch of `epoch` at `offset`. `end_offset` is the end of the preceding
-        batch.
+        """Record that recovery has found the first batch of `epoch` at `offset`.
+
+        `end_offset` is where the preceding batch ends.
 
         Compaction may have removed the first batches of this epoch, and whole epochs before it. The start offsets of
         these epochs are then known only from the entries that `doubt_from` set aside. If those entries include `epoch`,
@@ -98,9 +100,10 @@ class LeaderEpochs:
             self.assign(epoch, offset)
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Return (the largest known epoch up to `epoch`, its end offset), as in KIP-279.
+        """Return (the largest known epoch that is at most `epoch`, that epoch's end offset), as in KIP-279.
 
-        An epoch after the latest gives (-1, -1). An epoch before the earliest ends where the earliest begins.
+        If `epoch` is above the latest epoch, the result is (-1, -1). If it is below the earliest epoch, its end offset
+        is the start offset of the earliest epoch.
         """
         if epoch == UNDEFINED_EPOCH or not self._epochs or epoch > self._epochs[-1]:
             return UNDEFINED_EPOCH, UNDEFINED_OFFSET

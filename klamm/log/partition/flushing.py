@@ -1,7 +1,7 @@
-"""Tracks how much of a log is synced to disk, and builds the flush jobs that advance it.
+"""Tracks how much of a log is synced to disk, and builds the flush jobs that sync more of it.
 
-Syncs and the writes of indexes and epochs run on the flusher. The recovery point advances only after they finish, so
-recovery never trusts an unsynced file.
+The log directory's flusher thread runs the syncs, and writes the indexes and leader epochs. The recovery point advances
+only after that work has finished, so recovery never trusts an unsynced file.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 class FlushState:
-    """The flush state of one log. All flushes requested while one runs share the next one (group commit)."""
+    """The flush state of one log.
+
+    All flushes that are requested while a flush is running are combined into the next flush (group commit).
+    """
 
     __slots__ = (
         "_directory",
@@ -81,7 +84,10 @@ class FlushState:
         return reply
 
     def job(self, all_segments: Segments, target: int, epochs: bytes | None) -> Callable[[], None]:
-        """Return a job for the flusher that syncs all records below `target`, and writes `epochs` if given."""
+        """Return a job for the flusher thread that syncs all records below `target`.
+
+        If `epochs` is given, the job also writes it to the leader epoch checkpoint file.
+        """
         disk, directory, root = self._disk, self._directory, self._root
         segments = [s for s in all_segments.from_offset(self.synced_offset) if s.base_offset <= target]
         paths = [segment.path for segment in segments]
@@ -127,7 +133,7 @@ class FlushState:
         self._sealing.pop(0)
 
     def segment_created(self, base_offset: int) -> None:
-        """Note that a roll has created a segment, whose name is not synced until `name_synced`."""
+        """Record that a roll has created a segment. Its file name counts as unsynced until `name_synced` is called."""
         self.unsynced_names.append(base_offset)
 
     def name_synced(self, base_offset: int) -> None:

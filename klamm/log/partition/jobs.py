@@ -74,15 +74,19 @@ class LogJobs:
         succeeded: Callable[[], object] | None = None,
         is_needed: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Run `work`, and retry it while the disk is healthy and `is_needed()`.
+        """Run `work`, and retry it after a transient error as long as `is_needed()` returns True and the disk is
+        healthy.
 
-        Other errors take the log directory offline, unless the partition has been deleted.
+        An error that is not transient takes the log directory offline, unless the partition has been deleted.
         """
 
         self.submit(work, _Retried(self, work, succeeded, is_needed).done)
 
     def may_retry(self, error: OSError) -> bool:
-        """Return whether a job should be retried after `error`. A disk failure takes the log directory offline."""
+        """Return whether a job should be retried after `error`.
+
+        If the error is a disk failure, this also takes the log directory offline.
+        """
         return self.is_retriable(self._log_dir.fail_unless_deleted(error, self._directory))
 
     def is_retriable(self, failure: Exception | None) -> bool:
@@ -95,7 +99,10 @@ class LogJobs:
             self.drain_once()
 
     def drain_once(self) -> None:
-        """Wait for the jobs submitted so far; they may submit others."""
+        """Wait for the jobs that have been submitted so far.
+
+        Jobs that those jobs submit may still be pending afterwards.
+        """
         self.resume()
         self._log_dir.flusher.drain_lane(self)
 

@@ -1,12 +1,14 @@
-"""The log of one partition: appends, reads, offsets, rolls, retention, truncation and flushes, in this order.
+"""The log of one partition.
 
-A log is used only on the event loop, and hands slow I/O to the threads of its `LogDir`: one for large writes, and one
-or more for syncs. Records that are waiting to be written already have offsets (`next_offset`) but cannot be read.
-`log_end_offset` is the end of the data in the file.
+The code covers appends, reads, offsets, rolls, retention, truncation and flushes, in this order.
+
+A log is used only on the event loop. It hands slow I/O to the threads of its `LogDir`: one thread for large writes, and
+one or more for syncs. `log_end_offset` is the end of the data in the file. Records that are still waiting to be written
+cannot be read, but they already have offsets, so `next_offset` can be higher.
 
 Only `PartitionLog` assigns its own fields, and its helpers (`reader`, `jobs`, `flushing`, `truncation`) hold no
-reference to it. Without a reference cycle, a deleted log and its mapped files are freed immediately. That matters
-because the broker very rarely runs a full garbage collection.
+reference to it. Because there is no reference cycle, a deleted log and its mapped files are freed immediately. That
+matters because the broker very rarely runs a full garbage collection.
 """
 
 from __future__ import annotations
@@ -51,12 +53,17 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 LARGE_WRITE_BYTES: Final = 262144
-"""The minimum size of a batch that is written on the writer thread. The log keeps its buffer until the write is done.
+"""The minimum size of a batch that is written on the writer thread.
 
-Smaller batches are written inline, because handing them to the thread would take longer than the write.
+The log keeps the batch's buffer until the write is done.
+
+Smaller batches are written on the event loop, because handing them to the thread would take longer than the write.
 """
 SEGMENTS_AT_ONCE: Final = 32
-"""The most segments that are deleted in one call. Renaming their files takes a few milliseconds."""
+"""The maximum number of segments that are deleted in one call.
+
+Renaming their files blocks the event loop for a few milliseconds.
+"""
 _INT32_MAX: Final = (1 << 31) - 1
 _PACK_OFFSET: Final = struct.Struct(">q").pack_into
 _PACK_EPOCH: Final = struct.Struct(">i").pack_into
@@ -163,7 +170,10 @@ class PartitionLog:
         self.truncation = Truncation(log_dir, directory, self.jobs)
 
     def configure(self, config: LogConfig) -> None:
-        """Replace the topic's configuration. As in Kafka, a segment keeps the index settings that it began with."""
+        """Replace the topic's configuration.
+
+        As in Kafka, existing segments keep the index settings with which they were created.
+        """
         self.config = config
 
     def assign_topic_id(self, topic_id: bytes) -> None:
@@ -283,7 +293,10 @@ class PartitionLog:
         return _new(Appended, (first_offset, last_offset, append_time, self.log_start_offset, written, False))
 
     def _check_own(self, batches: memoryview, attributes: int, producer_id: int, epoch: int) -> None:
-        """Check the epochs of a batch or marker that a coordinator appends for a producer. Raises KafkaError."""
+        """Check the producer epoch of a coordinator's batch or marker, and also the coordinator epoch of a marker.
+
+        Raises KafkaError.
+        """
         if not attributes & records.CONTROL:
             self.producers.check_epoch(producer_id, epoch, attributes & records.TRANSACTIONAL != 0)
         elif (marker := read_marker(batches)) is not None:
@@ -298,12 +311,13 @@ class PartitionLog:
         return Appended(batch.first_offset, batch.last_offset, batch.timestamp, self.log_start_offset, written, True)
 
     def begin_epoch(self, leader_epoch: int) -> None:
-        """Start a leader epoch at the log end. Call this when the replica becomes the leader, before any append
-        (KIP-101).
+        """Start a leader epoch at the log end (KIP-101).
+
+        Call this when the replica becomes the leader, before any append.
 
         Batches from the previous leader may still be waiting for a truncation to finish. They are dropped, because they
-        would be appended after the start of the new epoch. That is safe, because this replica has never acknowledged
-        them.
+        would otherwise be appended after the start of the new epoch. That is safe, because this replica has never
+        acknowledged them.
         """
         self.truncation.refuse_appends(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the leader has changed"))
         self.epochs.assign(leader_epoch, self.next_offset)
@@ -311,11 +325,13 @@ class PartitionLog:
     # -- appending as a follower --
 
     def append_as_follower(self, batches: Buffer, leader_epoch: int | None = None) -> Appended | None:
-        """Append batches from the leader, keeping their offsets and epochs. An incomplete last batch is ignored.
+        """Append batches from the leader, keeping their offsets and epochs. Return None if there is nothing to append.
 
-        `batches` must not change until `written` resolves. `leader_epoch` is the epoch of the fetch request, and
-        batches from later epochs are ignored. Returns None if there is nothing to append. Raises KafkaError without
-        appending anything: CORRUPT_MESSAGE for a damaged batch or one below the log end, or KAFKA_STORAGE_ERROR.
+        `leader_epoch` is the epoch of the fetch request. Batches from later epochs are ignored, and so is an incomplete
+        last batch. The caller must not modify `batches` until the result's `written` reply resolves.
+
+        Raises KafkaError without appending anything: CORRUPT_MESSAGE if a batch is damaged or starts below the log end
+        offset, or KAFKA_STORAGE_ERROR.
         """
         valid = validation.replicated_batches(batches, self.next_offset, leader_epoch, f"{self.topic}-{self.partition}")
         if not valid:
@@ -418,10 +434,12 @@ class PartitionLog:
     def _write(
         self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int
     ) -> Reply[None] | None:
-        """Write whole batches at their position, inline or on the writer thread. Raises OSError.
+        """Write whole batches at `position` in the segment, either on the event loop or on the writer thread.
 
-        The file must already be open: the in-memory state includes the batches, so only a disk failure may stop the
-        write.
+        Raises OSError.
+
+        The caller must have opened the file already. The in-memory state already includes the batches, so the write
+        must not fail for any reason other than a disk failure.
         """
         file = segment.file
         if size < LARGE_WRITE_BYTES:
@@ -522,12 +540,13 @@ class PartitionLog:
     ) -> FetchData:
         """Read whole batches, starting with the batch that contains `offset`.
 
-        - `max_bytes` limits the size of the result. With `min_one`, the first batch is returned even if it is larger.
+        - `max_bytes` limits the size of the result. If `min_one` is true, the first batch is returned even if it is
+          larger.
         - `max_offset` is where the read stops. The default is the high watermark.
-        - With `aborted`, the result also lists the aborted transactions among the batches.
-        - With `copied`, the data is a copy. Otherwise it may be a view of a mapped file, which only the kernel may
-          read.
-        - With `is_cut`, a partial batch is added to fill up `max_bytes`, as Kafka does.
+        - If `aborted` is true, the result also lists the aborted transactions among the batches.
+        - If `copied` is true, the data is a copy. Otherwise it may be a view of a mapped file, which may be passed to
+          system calls but must not be read by Python code.
+        - If `is_cut` is true, a partial batch is added to fill up `max_bytes`, as in Kafka.
 
         Raises KafkaError: OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR.
         """
@@ -568,9 +587,12 @@ class PartitionLog:
         return True
 
     def advance_high_watermark(self) -> bool:
-        """Raise the high watermark to `committable_end`, for a single replica. Return whether it has advanced.
+        """Raise the high watermark of a partition that has only one replica to `committable_end`.
 
-        As in Kafka, records are committed once written, or once synced if `flush.messages` requires a sync.
+        Return whether it has advanced.
+
+        As in Kafka, records are committed once they are written, or once they are synced if `flush.messages` requires a
+        sync.
         """
         flushing = self.flushing
         is_unsynced = flushing.required_offset > flushing.synced_offset
@@ -688,10 +710,10 @@ class PartitionLog:
         return work
 
     def take_snapshot(self, offset: int) -> None:
-        """Write a producer snapshot at `offset`, the next batch's offset, on the flusher.
+        """Write a producer snapshot on the flusher thread. `offset` is the offset of the next batch.
 
-        Each segment starts with a snapshot, from which recovery continues. Writing it also syncs the directory, and
-        with it the segment's name.
+        A snapshot is taken at the start of each segment, so that recovery can continue from there. Writing the snapshot
+        also syncs the directory, which makes the new segment's file name durable.
         """
         disk, entries = self.log_dir.disk, list(self.producers.producers.values())
         path = self._snapshot_path(offset)
@@ -731,7 +753,9 @@ class PartitionLog:
         return age_ms
 
     def ages_changed(self) -> None:
-        """Apply the directory's new `ages` to the active segment, where they count towards `segment.ms`."""
+        """Update the active segment after tests have added artificial age to records, because that age counts towards
+        `segment.ms`.
+        """
         segment = self.active_segment
         segment.set_added_age(self.added_ms(segment.base_offset) if segment.size else 0)
 
@@ -746,11 +770,14 @@ class PartitionLog:
         return self.log_dir.ages.advances.added_ms(entry.last_timestamp)  # the timestamp is a marker's
 
     def delete_old_segments(self, now_ms: int) -> int:
-        """Delete segments by log start offset, `retention.bytes` and `retention.ms`, and return how many.
+        """Delete segments according to the log start offset, `retention.bytes` and `retention.ms`.
 
-        One call deletes a limited number, because a log may have thousands, so repeat it until it returns 0. If
-        `cleanup.policy` lacks `delete`, only segments below the log start offset are deleted, and never the active one.
-        Some files may have to stay for now (see `is_deletion_waiting`). Raises KafkaError: KAFKA_STORAGE_ERROR.
+        Return how many were deleted.
+
+        One call deletes only a limited number, because a log may have thousands of segments. The caller must repeat the
+        call until it returns 0. If `cleanup.policy` lacks `delete`, only segments below the log start offset are
+        deleted, and never the active one. A deletion may also be postponed (see `is_deletion_waiting`). Raises
+        KafkaError: KAFKA_STORAGE_ERROR.
         """
         config = self.config
         deleted = self.delete_segments_below_start()
@@ -776,9 +803,9 @@ class PartitionLog:
         """Whether a segment below the log start offset cannot be deleted yet, because the next segment's file name is
         not synced.
 
-        In a log without records, only the segment's file name shows the log end offset. In a power cut, a file system
-        that reorders name changes could keep the deletion but lose the new segment. The log would then restart at
-        offset 0.
+        The deletion must wait because in a log without records, only the segment's file name shows the log end offset.
+        After a power cut, a file system that reorders name changes could keep the deletion but lose the new segment.
+        The log would then restart at offset 0.
         """
         names = self.flushing.unsynced_names
         return bool(names) and names[0] <= self.log_start_offset
@@ -815,10 +842,10 @@ class PartitionLog:
         return self._delete(old)
 
     def _delete(self, old: list[LogSegment]) -> int:
-        """Rename the segments' files now, and remove them after `file.delete.delay.ms`, as reads may still use them.
+        """Delete the segments `old`, and return how many were deleted.
 
-        Stops at the first segment with a file in use, which stays until the next check. Returns the number of deleted
-        segments.
+        Their files are renamed now, and removed after `file.delete.delay.ms`, because reads may still use them. If a
+        segment has a file that is in use, that segment and all later ones stay until the next retention check.
         """
         paths: list[str] = []
         count = 0
@@ -841,9 +868,10 @@ class PartitionLog:
         return count
 
     def delete_records(self, offset: int) -> int:
-        """Hide the records below `offset` (-1: the high watermark); returns the new log start offset.
+        """Raise the log start offset to `offset`, for DeleteRecords, and return the new log start offset.
 
-        The next retention check deletes their segments. Raises KafkaError: OFFSET_OUT_OF_RANGE, POLICY_VIOLATION.
+        If `offset` is -1, the high watermark is used. The segments below the new start are deleted by the next
+        retention check. Raises KafkaError: OFFSET_OUT_OF_RANGE, POLICY_VIOLATION.
         """
         if not self.config.is_delete:
             raise KafkaError(errors.POLICY_VIOLATION, f"cleanup.policy of {self.topic} does not contain delete")
@@ -867,8 +895,9 @@ class PartitionLog:
     def truncate_to(self, offset: int, *, wait: bool = True) -> bool:
         """Remove all records from `offset` on, as a follower does when its log diverges from the leader's.
 
-        Returns whether any were removed. No write may be pending. With `wait=False`, this returns before the files are
-        truncated, and later appends wait instead. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        Return whether any records were removed. The caller must ensure that no write is pending. If `wait` is False,
+        this method returns before the files are truncated, and later appends wait for the truncation instead. Raises
+        KafkaError: KAFKA_STORAGE_ERROR.
         """
         self._check_no_pending_writes()
         if offset >= self.log_end_offset:
@@ -903,7 +932,10 @@ class PartitionLog:
         return True
 
     def truncate_fully(self, offset: int, *, wait: bool = True) -> None:
-        """Remove all records and restart at `offset`, which may be beyond the old end. `wait` as in `truncate_to`."""
+        """Remove all records and restart the log at `offset`, which may be beyond the old log end.
+
+        `wait` works as in `truncate_to`.
+        """
         self._check_no_pending_writes()
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
@@ -968,7 +1000,10 @@ class PartitionLog:
     # -- syncing and closing --
 
     def flush(self, required_offset: int = 0) -> Reply[None]:
-        """Sync everything appended so far. Records below `required_offset` cannot be committed until then."""
+        """Start syncing everything appended so far, and return a reply that resolves when the sync is done.
+
+        Records below `required_offset` cannot be committed until they are synced.
+        """
         reply = self.flushing.request(self.next_offset, required_offset)
         self._start_flush()
         return reply

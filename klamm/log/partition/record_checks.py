@@ -28,15 +28,15 @@ INT64_MIN: Final = -INT64_MAX - 1
 WALKED_AT_ONCE_BYTES: Final = 1 << 22 if native.IS_ON else 1 << 17
 """The maximum size of record data that is validated on the event loop.
 
-That much takes a few milliseconds, even with tiny records.
+Validating this much data takes a few milliseconds, even if the records are tiny.
 """
 DECOMPRESSED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
-"""The most data that is decompressed on the event loop, which takes a few milliseconds."""
+"""The maximum size of data that is decompressed on the event loop. Decompressing this much takes a few milliseconds."""
 SMALL_BYTES: Final = 1 << 17
 """The maximum decompressed size of a batch that is decompressed in a single call."""
 REBUILT_AT_ONCE_BYTES: Final = 1 << 14
 RECORD_ERRORS_MAX: Final = 1000
-"""The maximum number of record errors in a Produce response. Kafka lists all errors, and there can be a million."""
+"""The maximum number of record errors in a Produce response. Kafka has no such limit, and may list a million errors."""
 _WITHOUT_KEY: Final = "Compacted topic cannot accept message without key"
 
 
@@ -45,7 +45,10 @@ class TakesLong(Exception):
 
 
 class InvalidRecords(KafkaError):
-    """A batch is refused because of some records. `record_errors` has (index in the batch, reason) for each."""
+    """A batch is rejected because some of its records are invalid.
+
+    `record_errors` holds (index in the batch, reason) for each invalid record.
+    """
 
     def __init__(self, code: int, record_errors: list[tuple[int, str]]) -> None:
         super().__init__(code, record_errors[0][1])

@@ -46,7 +46,10 @@ _COPY_BYTES: Final = 1 << 20
 _INDEX_SUFFIXES: Final = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 _LEFTOVERS: Final = (DELETED_SUFFIX, ".cleaned", ".tmp")
 _SNAPSHOT_BEING_DELETED: Final = ".checkpoint.deleted"
-"""The suffix of a metadata snapshot that is being deleted. The metadata log's own recovery removes such files."""
+"""The suffix of a metadata snapshot that is being deleted.
+
+Such files are left for the metadata log's own recovery to remove.
+"""
 
 
 class MisplacedSegment(OSError):
@@ -121,7 +124,10 @@ def open_log(
 
 
 class _LoadedLog(NamedTuple):
-    """The state loaded from a partition directory. Without a producer snapshot, `snapshot_offset` is the log start."""
+    """The state loaded from a partition directory.
+
+    If there is no producer snapshot, `snapshot_offset` is the log start offset.
+    """
 
     segments: list[LogSegment]
     epochs: LeaderEpochs
@@ -235,7 +241,8 @@ def _remove(disk: Disk, segments: list[LogSegment]) -> None:
 def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> LeaderEpochs:
     """Read the leader epoch checkpoint. If it is missing, empty or invalid, rebuild it from `segments`.
 
-    Kafka leaves an empty file if it is killed early, and refuses to start with an invalid one.
+    An empty file can occur because Kafka leaves one behind if it is killed early. Kafka itself refuses to start if the
+    file is invalid.
     """
     path = f"{directory}/{epoch_checkpoint.FILE}"
     try:
@@ -271,9 +278,9 @@ def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: Prod
 
 
 def _end(segment: LogSegment) -> int:
-    """Return the end offset of the log's last segment, and truncate any bytes after its last whole batch.
+    """Return the end offset of the log's last segment, and truncate any bytes after the segment's last whole batch.
 
-    Kafka leaves these bytes in the file, and appends after them.
+    Kafka, by contrast, leaves these bytes in the file and appends after them.
     """
     offset, position = segment.end()
     if position < segment.size:
@@ -301,7 +308,8 @@ def _trim(segment: LogSegment, next_offset: int) -> None:
 def _first_to_read(segments: list[LogSegment], recovery_point: int) -> int:
     """Return the index of the first segment that recovery must read.
 
-    That is the segment that contains the recovery point, or its predecessor if the two overlap.
+    That is the segment that contains the recovery point. If that segment overlaps the previous segment, it is the
+    previous segment.
     """
     first = max(len(segments) - 1, 0)
     while first > 0 and segments[first].base_offset > recovery_point:
@@ -365,7 +373,7 @@ def _recover(
 def _overlaps(segment: LogSegment, previous_end: int) -> bool:
     """Return whether the segment's first batch starts below `previous_end`, the end offset of the previous segment.
 
-    It is no overlap if only the offset in the file name is that low. An overlap occurs when a power cut brings back a
+    Only the batch's offset counts, not the offset in the file name. An overlap occurs when a power cut brings back a
     segment that an interrupted truncation had removed.
     """
     if segment.base_offset >= previous_end:
@@ -381,9 +389,9 @@ def _remove_from(disk: Disk, segments: list[LogSegment], index: int) -> None:
 def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offset: int, cleaned_offset: int) -> int:
     """Remove trailing empty segments that follow an offset gap, and return the log's end offset.
 
-    Such segments appear when a power cut keeps file names but loses their content. A follower could not cross a gap at
-    the end of its leader's log, because no batch follows it. Gaps below `cleaned_offset` come from compaction and are
-    kept.
+    Such segments appear when a power cut keeps file names but loses the files' content. They must be removed because a
+    follower cannot get past a gap at the end of its leader's log, as no batch follows the gap. Gaps below
+    `cleaned_offset` come from compaction and are kept.
     """
     dropped = []
     while len(segments) > first + 1 and not segments[-1].size:

@@ -1,7 +1,7 @@
 """Reads a segment after a crash: finds its valid part, and rebuilds indexes, epochs and producers from the batches.
 
-A batch is valid if it is complete, its CRC is right and its offsets follow the batch before. One pass collects
-everything that recovery needs. Memory is bounded whatever a length field says.
+A batch is valid if it is complete, its CRC is right, and its offsets are above those of the previous batch. One pass
+collects everything that recovery needs. Memory use is bounded, even if a damaged length field claims a huge batch.
 """
 
 from __future__ import annotations
@@ -109,7 +109,11 @@ def read_valid_part(segment: LogSegment, size: int, epochs: LeaderEpochs, produc
 
 
 def _crc32c() -> Callable[..., int]:
-    """Return the real CRC-32C function. `records.crc32c` is a stub that replaces itself at its first call."""
+    """Return the real CRC-32C function.
+
+    `records.crc32c` must be called once first, because it starts as a stub that replaces itself with the real function
+    on its first call.
+    """
     records.crc32c(b"")
     return records.crc32c
 
@@ -129,8 +133,8 @@ def _piecewise(file: File, start: int, end: int, checksum: Callable[..., int]) -
 def _legacy_header(file: File, window: memoryview, position: int, size: int) -> BatchHeader | None:
     """Return a batch header for the format 0 or 1 message at `position`, or None if there is no valid message.
 
-    A compressed message carries the offset of its last record, which is all that recovery needs, so it is not
-    decompressed.
+    A compressed message is not decompressed, because its own offset is that of its last record, which is all that
+    recovery needs.
     """
     if len(window) < _LEGACY.size:
         return None

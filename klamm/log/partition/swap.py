@@ -1,9 +1,14 @@
 """Replaces segments by their compacted copy, and finishes or undoes this after a crash.
 
-A cleaned segment is written with `.cleaned` names and synced. Then its files are renamed to `.swap`, those of the
-replaced segments to `.deleted`, and at last `.swap` is removed from the names. Order and names are Kafka's, so that
-klamm and Kafka can finish what the other began. If a `.cleaned` file has the same or a lower offset than a `.swap`
-file, that swap had not begun, and both are removed.
+A cleaned segment is written with `.cleaned` names and synced. The swap then has three steps:
+
+- The cleaned segment's files are renamed to `.swap`.
+- The files of the replaced segments are renamed to `.deleted`.
+- The `.swap` suffix is removed.
+
+The order and the names are Kafka's, so that klamm and Kafka can finish what the other began. If recovery finds a
+`.cleaned` file with the same or a lower offset than a `.swap` file, the first step was not complete, and both files are
+removed.
 """
 
 from __future__ import annotations

@@ -30,11 +30,11 @@ class TimestampOffset(NamedTuple):
 
 
 def offset_for_timestamp(log: PartitionLog, timestamp: int, *, goes_on: bool = True) -> TimestampOffset | None:
-    """Return the lowest-offset record with a timestamp of at least `timestamp`, or None.
+    """Return the first record whose timestamp is at least `timestamp`, or None.
 
-    The search begins at the log start offset. Timestamps need not increase with offsets. With `goes_on=False`, only the
-    first segment with such a timestamp is searched, as in Kafka. Raises CorruptBatch or KafkaError
-    (KAFKA_STORAGE_ERROR).
+    The search begins at the log start offset. Timestamps need not increase with offsets. If `goes_on` is False, the
+    search stops after the first segment whose max timestamp is at least `timestamp`, as in Kafka. Raises CorruptBatch
+    or KafkaError (KAFKA_STORAGE_ERROR).
     """
     try:
         for segment in log.segments:

@@ -1,8 +1,8 @@
 """Truncates the files of a log that `PartitionLog` has already truncated in memory.
 
 The offsets, epochs and producer state already describe the shorter log, so reads stop at the new end. Appends wait
-until the files are truncated. The checkpoints are lowered first, with one write for many logs, because after a crash no
-checkpoint may cover offsets that were rewritten.
+until the files are truncated. Before that, the offsets in the checkpoint files are lowered, because after a crash no
+checkpoint may cover offsets whose records have since been replaced. One checkpoint write serves many logs.
 """
 
 from __future__ import annotations
@@ -35,10 +35,12 @@ _COPY_BYTES: Final = 1 << 20
 
 
 class FileCut:
-    """The flusher job that truncates a log's files. It copies the state it needs, because the log keeps changing.
+    """The job that truncates a log's files on the flusher thread.
 
-    A crash may interrupt it at any point, so it removes whole segments and syncs the directory before it truncates the
-    last segment.
+    It copies the state that it needs, because the log keeps changing.
+
+    Because a crash may interrupt the job at any point, it first removes whole segments and syncs the directory. Only
+    then does it truncate the last segment.
     """
 
     def __init__(
@@ -66,7 +68,10 @@ class FileCut:
         self.position: int | None = None
         """The new size of the last segment's file, or None if it is unchanged."""
         self.is_lent = False
-        """Whether readers hold mapped views beyond `position`. The file is then replaced with a shorter copy."""
+        """Whether readers hold views of the mapped file beyond `position`.
+
+        If so, the file is not truncated in place, but replaced with a shorter copy.
+        """
         self.preallocated_bytes: int | None = None
         """The initial size of the last segment's file if the job must create it, or None if the file exists."""
         self.aborted: tuple[str, bytes] | None = None
@@ -139,7 +144,10 @@ class FileCut:
         self._disk.fsync_directory(self._directory)
 
     def _read_producers(self, snapshots: ProducerSnapshots) -> None:
-        """Rebuild the producer state from the newest snapshot, through separate file descriptors."""
+        """Rebuild the producer state from the newest snapshot and the batches after it.
+
+        The segments are opened again, so that the log's own file descriptors are not used.
+        """
         segments = []
         for base_offset, size in self._segments:
             segment = LogSegment(self._disk, self._directory, base_offset, size, 0)
@@ -168,7 +176,7 @@ class Truncation:
         """The (append function, reply) of each waiting append."""
 
     def add(self, cut: FileCut, *, wait: bool) -> None:
-        """Queue a truncation. With `wait`, finish all queued truncations now instead of on the flusher."""
+        """Queue a truncation. If `wait` is true, finish all queued truncations now instead of on the flusher thread."""
         self.cuts.append(cut)
         cut.close_segments()
         if wait:
@@ -229,11 +237,13 @@ class Truncation:
             self._resume_appends()
 
     def settle(self) -> None:
-        """Finish all pending truncations now, after this log's jobs. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        """Wait for this log's background jobs, and finish all pending truncations now.
 
-        This does not wait for a file in use or a free file descriptor, because blocking the event loop could keep
-        connections from being closed. In those cases it raises TryLater, and the truncation continues in the
-        background.
+        Raises KafkaError: KAFKA_STORAGE_ERROR.
+
+        If a file is in use or no file descriptor is free, this method raises TryLater, and the truncation continues in
+        the background. It does not wait in those cases, because the blocked event loop could not close the connections
+        that may be holding the file or the descriptors.
         """
         log_dir, jobs = self._log_dir, self._jobs
         while self.cuts:

@@ -32,8 +32,9 @@ Such a batch already has its leader epoch, and is exempt from size limits.
 
 
 class NotOneBatch(KafkaError):
-    """Raised if an append is not exactly one batch in format 2. Kafka refuses such an append before it
-    checks the log.
+    """Raised if an append is not exactly one batch in format 2.
+
+    Kafka rejects such an append before it reads the log, so the error response has no log start offset.
     """
 
     def __init__(self, message: str) -> None:
@@ -64,8 +65,8 @@ def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
 def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at_once: bool = False) -> memoryview:
     """Validate an append, and return its single batch as a writable buffer, ready to be stored.
 
-    `data` is changed in place where possible. Raises KafkaError, or InvalidRecords for invalid records. With `at_once`,
-    raises TakesLong instead of starting a slow check.
+    `data` is changed in place where possible. Raises KafkaError, or InvalidRecords for invalid records. If `at_once` is
+    true and the validation would block the event loop, raises TakesLong instead of validating.
     """
     if at_once and len(data) >= records.HEADER_SIZE:
         codec = data[records.ATTRIBUTES_AT + 1] & records.COMPRESSION_MASK

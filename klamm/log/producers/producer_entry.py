@@ -14,8 +14,8 @@ NO_TXN: Final = -1
 class BatchMetadata(NamedTuple):
     """A batch that a producer has appended.
 
-    `offset_delta` is the distance from the batch's first offset to its last. The sequence numbers have the same
-    distance.
+    `offset_delta` is the batch's last offset minus its first offset. Its last and first sequence numbers differ by the
+    same amount.
     """
 
     last_sequence: int
@@ -33,7 +33,10 @@ class BatchMetadata(NamedTuple):
 
 
 BatchRow = tuple[int, int, int, int]
-"""The fields of `BatchMetadata` as a plain tuple of numbers, which the garbage collector does not visit."""
+"""The fields of `BatchMetadata` as a plain tuple of numbers.
+
+Such tuples are cheaper, because the garbage collector does not track them.
+"""
 
 
 class ProducerStateEntry(NamedTuple):

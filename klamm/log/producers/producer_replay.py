@@ -67,8 +67,8 @@ class ProducerSnapshots:
     def remove_strays(self, base_offsets: set[int]) -> None:
         """Remove the snapshots whose offset is not the base offset of a segment.
 
-        The newest such snapshot is kept if it is in the last segment, because a clean shutdown writes one at the log
-        end.
+        The newest such snapshot is kept if its offset is in the last segment, because a clean shutdown writes a
+        snapshot at the log end.
         """
         strays = sorted(offset for offset in self._names if offset not in base_offsets)
         if strays and strays[-1] >= max(base_offsets):
@@ -77,7 +77,10 @@ class ProducerSnapshots:
             self._remove(offset)
 
     def load(self, producers: ProducerState, end: int, default: int) -> int:
-        """Load the newest readable snapshot up to `end` into `producers`. Return its offset, or else `default`."""
+        """Load the newest readable snapshot at or below offset `end` into `producers`.
+
+        Return the snapshot's offset, or `default` if there is no such snapshot.
+        """
         producers.clear()
         for offset in sorted((offset for offset in self._names if offset <= end), reverse=True):
             path = f"{self._directory}/{self._names[offset]}"
@@ -175,9 +178,10 @@ def covering(segments: list[LogSegment], offset: int) -> list[LogSegment]:
 
 
 def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerSnapshots, start: int) -> None:
-    """Rebuild the index of aborted transactions of `segments[place]` if it does not match the batches.
+    """Rebuild the aborted transaction index of `segments[place]` if it does not match the batches.
 
-    `start` is the log's start offset. Only existing entries are checked: a missing one is not detected.
+    `start` is the log start offset. Only the entries that the index has are checked, so a missing entry is not
+    detected.
     """
     segment = segments[place]
     try:
@@ -206,7 +210,10 @@ def check_txn_index(segments: list[LogSegment], place: int, snapshots: ProducerS
 
 
 def _matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
-    """Return whether an entry matches the batches at its first and last offset. Compaction may have left gaps there."""
+    """Return whether a transaction index entry matches the batches at its first and last offset.
+
+    It is not a mismatch if such a batch is missing, because compaction may have removed it.
+    """
     producer_id, first, last, stable = aborted
     if not (0 <= first <= last and segment.base_offset <= last and 0 <= stable <= last + 1):
         return False

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
     from klamm.log.disk.disk import Buffer
 
 STEPS_KEPT: Final = 512
-"""How many batches above the high watermark can be undone without reading the log."""
+"""The maximum number of uncommitted batches whose effect on the producer state can be undone without
+reading the log.
+"""
 _STEPS_LOOKED_AT: Final = 64
 EPOCH_RISES_SINCE: Final = 2
 """The first transaction version in which every transaction bumps the producer epoch (KIP-890)."""
@@ -32,7 +34,10 @@ _UNKNOWN: Final = (NO_PRODUCER_EPOCH, NO_SEQUENCE)
 
 _ENDS: Final = (records.CONTROL_ABORT, records.CONTROL_COMMIT)
 _MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
-"""Unpacks a marker batch in the layout that all brokers write, from the attributes field on."""
+"""A function that unpacks a transaction marker batch from its attributes field on.
+
+It handles only the layout that all brokers write.
+"""
 _MARKER_SIZE: Final = 78
 _FORM: Final = (b"\x20\0\0\0\x08\0\0", b"\x0c\0\0", 0)
 """The bytes that are the same in every marker that `_MARKER` unpacks.
@@ -59,8 +64,9 @@ class Verification:
     """The state of verifying a transaction with its coordinator before its first batch is appended (KIP-890).
 
     Without verification, a delayed batch could open a transaction that never ends. The code that asks the coordinator
-    holds this object and sets its result. A marker or the first batch removes it from the log, so a late result has no
-    effect. `lowest_sequence` is the lowest sequence number seen so far in the producer's epoch.
+    holds this object and stores the result in it. When a marker or the first batch is appended, the log drops its
+    reference to the object, so that a late result has no effect. `lowest_sequence` is the lowest sequence number seen
+    so far in the producer's epoch.
     """
 
     __slots__ = ("begins_at_zero", "begun_ms", "lowest_sequence", "producer_epoch", "verified_epoch")
@@ -106,11 +112,12 @@ class ProducerState:
     def __init__(self) -> None:
         self.producers: dict[int, ProducerStateEntry] = {}
         self.former: dict[int, tuple[int, int]] = {}
-        """Producer id -> the (epoch, last sequence number) that the producer had before a test's `reset` or `restore`
-        deleted its batches.
+        """The state of the producers whose batches a test has deleted with the `reset` or `restore` control.
+
+        It maps each producer id to the (epoch, last sequence number) that the producer had before the deletion.
         """
         self.restored_offset = 0
-        """The log end offset right after a test's `restore`.
+        """The log end offset right after a test has restored an earlier state of the log with the `restore` control.
 
         A producer whose last batch is below this offset may have sent later batches that the restore has deleted.
         """
@@ -119,7 +126,10 @@ class ProducerState:
         self._ongoing: dict[int, int] = {}  # first offset -> producer id, oldest first
         self._unreplicated: dict[int, int] = {}  # first offset -> marker's offset, oldest first
         self.must_verify = False
-        """Whether a transaction needs a `Verification` before its first batch, as on a broker."""
+        """Whether a transaction needs a `Verification` before its first batch is appended.
+
+        This is true for a broker's logs.
+        """
         self.verifications: dict[int, Verification] = {}
         self.high_watermark = 0
         """The log's high watermark. Records below it cannot be truncated, so their undo steps are dropped."""
@@ -177,17 +187,20 @@ class ProducerState:
         return None
 
     def _last_before(self, producer_id: int, producer_epoch: int) -> int:
-        """Return the last sequence number that a producer had used with this epoch before a `reset` or `restore`."""
+        """Return the last sequence number that a producer had used with this epoch before a test's `reset` or `restore`
+        deleted its batches.
+        """
         epoch, last = self.former.get(producer_id, _UNKNOWN)
         return last if epoch == producer_epoch else NO_SEQUENCE
 
     def _follows_deleted(
         self, entry: ProducerStateEntry, producer_epoch: int, first_sequence: int, last_sequence: int
     ) -> bool:
-        """Return whether a sequence gap after `entry` is explained by batches that `reset` or `restore` has deleted.
+        """Return whether a sequence gap after `entry` is explained by batches that a test's `reset` or `restore` has
+        deleted.
 
-        Raises DUPLICATE_SEQUENCE_NUMBER if the retry of a deleted batch arrives after later batches. That batch was
-        stored once before the deletion, and clients treat this error as a success.
+        Raises DUPLICATE_SEQUENCE_NUMBER if the retry of a deleted batch arrives after later batches. This error is used
+        because the batch was already stored once before the deletion, and clients treat the error as a success.
         """
         is_from_snapshot = bool(entry.rows) and entry.last_offset < self.restored_offset
         if entry.producer_id not in self.former:
@@ -351,7 +364,7 @@ class ProducerState:
 
     @property
     def has_transactions(self) -> bool:
-        """Whether a transaction may limit `read_committed` reads."""
+        """Whether any transaction is open or has an unreplicated marker, and so may limit `read_committed` reads."""
         return bool(self._ongoing or self._unreplicated)
 
     @property
@@ -391,7 +404,7 @@ class ProducerState:
     ) -> None:
         """Forget expired producers (see `ProducerStateEntry.is_alive`).
 
-        `added_ms` returns an entry's artificial age.
+        The callback `added_ms` returns the artificial age that tests have added to a producer's last record.
         """
         known = self.producers
         self.producers = {
@@ -443,7 +456,10 @@ class ProducerState:
         return True
 
     def replace_by(self, other: ProducerState) -> None:
-        """Take over a state that was read from the log; running verifications continue."""
+        """Replace this state with `other`, which was rebuilt from the log.
+
+        Verifications that are in progress are kept.
+        """
         self.producers, self._ongoing, self._unreplicated = other.producers, other._ongoing, other._unreplicated
         self._steps, self._known_from = other._steps, other._known_from
         self.map_end_offset = other.map_end_offset

@@ -1,7 +1,8 @@
-"""A segment's offset index and time index: sorted pairs of numbers, held in memory as two arrays.
+"""A segment's offset index and time index. Each is a sorted list of number pairs, held in memory as two arrays.
 
-The active segment's indexes grow only in memory. The new entries (`unwritten`) are written on roll and close. After a
-crash an index is rebuilt from its segment, because the file may not match the synced data.
+The active segment's indexes grow only in memory. Their new entries (see `unwritten`) are written to the files when the
+segment is rolled or closed. After a crash an index is rebuilt from its segment, because the file may not match the
+synced data.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ class CorruptIndex(Exception):
 
 
 class IndexEntries:
-    """Sorted entries (key, int32) with int32 or int64 keys, big-endian in the file."""
+    """The sorted (key, value) entries of an index.
+
+    A key is an int32 or an int64, and a value is an int32. In the file, both are big-endian.
+    """
 
     __slots__ = ("_dirty_from", "_keys", "_values", "base_offset")
 
@@ -161,10 +165,11 @@ class OffsetIndex(IndexEntries):
 
 
 class TimeIndex(IndexEntries):
-    """The file `.timeindex`: where the search for a timestamp starts.
+    """A segment's `.timeindex` file, which gives the offset at which the search for a timestamp starts.
 
-    An entry has an int64 timestamp and an int32 offset relative to the segment's base offset: no record up to that
-    offset has a higher timestamp. Timestamps are strictly increasing; other entries are not added.
+    An entry has an int64 timestamp and an int32 offset relative to the segment's base offset. It means that no record
+    up to that offset has a higher timestamp. An entry is added only if its timestamp is higher than that of the
+    previous entry.
     """
 
     __slots__ = ()

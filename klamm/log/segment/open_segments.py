@@ -1,7 +1,7 @@
-"""Limits how many segments are open or mapped for reads, as file descriptors are scarce.
+"""Limits how many segments are open or mapped for reads, because file descriptors are scarce.
 
-Above the limit, the segment that was opened first is closed and unmapped. Views in use stay valid, and keep its mapping
-until they are released. The next read opens the segment again.
+When the limit is exceeded, the segment that was opened first is closed and unmapped. Views of that segment that are
+still in use stay valid, and keep the mapping alive until they are released. The next read opens the segment again.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ class OpenSegments:
         self.may_map = True
         """Whether reads may return views of mapped files.
 
-        False if the event loop copies the data that it sends, because touching a page that the disk cannot read would
-        kill the process.
+        It is False if the event loop itself copies the data that it sends. If the disk could not read a mapped page,
+        that copy would kill the process.
         """
         self._of_thread = threading.local()
 
@@ -73,4 +73,7 @@ def _limit() -> int:
 
 
 OPENED: Final = OpenSegments()
-"""The single instance, because all nodes in a process share its file descriptor limit."""
+"""The only `OpenSegments` instance.
+
+There is only one because all nodes in a process share the same file descriptor limit.
+"""

@@ -40,7 +40,9 @@ class ValidPart(NamedTuple):
     first_timestamp: int | None
     aborted: list[AbortedTxn]
     overflows: bool
-    """Whether the prefix ends only because the next batch, which is valid, is too far from the base offset."""
+    """Whether the prefix ends only because the next batch, although valid, has an offset too far from the base offset
+    to fit into an int32.
+    """
     first_offset: int | None
     """The offset of the first batch with a valid CRC, even if it does not belong in this segment."""
 
@@ -109,10 +111,9 @@ class LogSegment(SegmentFile):
     # -- appending --
 
     def append(self, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Account for a batch of `size` bytes that is appended at the segment's end, by updating the size and the
-        indexes.
+        """Update the segment's size and indexes for a batch of `size` bytes that is being appended.
 
-        The caller writes the bytes.
+        The caller writes the bytes to the file.
         """
         position = self.size
         if position == 0:
@@ -206,8 +207,8 @@ class LogSegment(SegmentFile):
     def _check_end(self, time_index: TimeIndex) -> None:
         """Raise CorruptIndex if the last entry of the time index does not match the segment's last batches.
 
-        Retention depends on that entry. The check reads the batches after the last offset index entry, and caches the
-        result for `end`, so that they are read only once.
+        That entry is checked because retention depends on it. The check reads the batches after the last offset index
+        entry. It caches their end for the `end` method, so that they are read only once.
         """
         if not self.size:
             if len(time_index):
@@ -252,7 +253,10 @@ class LogSegment(SegmentFile):
         return offset
 
     def upper_bound(self, position: int) -> int | None:
-        """Return an offset above all batches that start before `position`, or None if the index has no later entry."""
+        """Return an offset that is above the offsets of all batches that start before byte `position`.
+
+        Return None if the offset index has no entry at or after `position`.
+        """
         while (entry := self.offset_index.entry_from(position)) is not None:
             if self._checked(*entry) == entry[1]:
                 return entry[0]
@@ -265,7 +269,10 @@ class LogSegment(SegmentFile):
             raise CorruptIndex(f"{self._stem}{suffix} is missing") from None
 
     def reset(self) -> None:
-        """Empty the indexes and set the size to 0, to append the batches again. The file does not change."""
+        """Empty the indexes and set the size to 0, so that the caller can pass the batches to `append` again.
+
+        The file does not change.
+        """
         self._offset_index = OffsetIndex(self.base_offset)
         self._time_index = TimeIndex(self.base_offset)
         self._max_timestamp = NO_TIMESTAMP

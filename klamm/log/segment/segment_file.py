@@ -1,7 +1,7 @@
 """A segment's file names, and access to its `.log` file: the descriptor, the mapping and the batch headers.
 
-Large reads return views of the mapped file, which only the kernel touches. Small reads return copies. A file is never
-truncated where a view of it may still be in use.
+Large reads return views of the mapped file. Only the kernel may access such a view, for example in `send`. Small reads
+return copies. A part of a file is never truncated while a view of that part may still be in use.
 """
 
 from __future__ import annotations
@@ -56,7 +56,10 @@ def file_stem(offset: int) -> str:
 
 
 class SegmentFile:
-    """A file of whole batches. `size` includes batches whose write is pending, `written_size` does not."""
+    """A file of whole batches.
+
+    `size` includes the batches whose write is still pending, whereas `written_size` does not.
+    """
 
     __slots__ = (
         "__weakref__",
@@ -109,14 +112,17 @@ class SegmentFile:
     # -- reading --
 
     def peek(self, position: int, size: int) -> bytes:
-        """Return a copy of up to `size` bytes at `position`, which this process may read. Raises OSError."""
+        """Return a copy of up to `size` bytes at `position`.
+
+        Unlike the result of `lend`, it is safe to read from Python. Raises OSError.
+        """
         return self.file.pread(size, position)
 
     def lend(self, position: int, size: int) -> Buffer:
-        """Return `size` bytes at `position` for sending: a view of the mapped file, or a copy for small reads.
+        """Return `size` bytes at `position` for sending: a view of the mapped file, or a copy if the read is small.
 
-        Only the kernel may touch a view. A page that the disk cannot read makes `send` fail, but would kill this
-        process if Python code touched it. Raises OSError.
+        A view may be passed to system calls, but Python code must not read it. If the disk cannot read a page, `send`
+        merely fails, whereas an access from Python would kill the process. Raises OSError.
         """
         if self._disk.is_memory:
             # A view of a file in memory copies all of it.
@@ -244,7 +250,10 @@ class SegmentFile:
     # -- files --
 
     def preallocate(self, size: int) -> None:
-        """Reserve the file's space (`preallocate`); `trim` releases what was not needed."""
+        """Reserve `size` bytes for the file, as the topic config `preallocate` asks.
+
+        `trim` later releases the unused space.
+        """
         self.file.preallocate(size)
         self.is_preallocated = True
 
@@ -255,7 +264,10 @@ class SegmentFile:
             self.is_preallocated = False
 
     def renames_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[tuple[str, str]]:
-        """Return the (source, target) pairs for `rename_all` that add `.deleted`. Mapped files stay readable."""
+        """Return the (source, target) paths with which `rename_all` adds `.deleted` to the segment's file names.
+
+        Mapped files stay readable after the rename.
+        """
         return [(self._stem + suffix, self._stem + suffix + DELETED_SUFFIX) for suffix in suffixes]
 
     def close_and_unmap(self) -> None:

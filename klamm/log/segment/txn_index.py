@@ -1,8 +1,8 @@
 """A segment's index of aborted transactions (`.txnindex`), for `read_committed` consumers.
 
-An entry has 34 bytes: the int16 version 0, then as int64 the producer id, first offset, last offset (the marker's) and
-last stable offset at that time. The entry is in the segment that holds the abort marker. Most segments have no such
-file.
+An entry has 34 bytes. It begins with the version 0 (int16). Four int64 fields follow: the producer id, the
+transaction's first offset, the offset of its abort marker, and the last stable offset at the time of the abort. The
+entry belongs to the segment that holds the abort marker. Most segments have no such file.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ def encode(entries: list[AbortedTxn]) -> bytes:
 
 
 class TxnIndex:
-    """The entries of one segment, oldest marker first. Appends are written at once, as they are rare."""
+    """The aborted transactions of one segment, oldest marker first.
+
+    New entries are written to the file immediately, because they are rare.
+    """
 
     __slots__ = ("_disk", "_entries", "_path", "is_dirty")
 
@@ -120,7 +123,7 @@ class TxnIndex:
         return self._path, encode(keep)
 
     def replace(self, entries: list[AbortedTxn]) -> None:
-        """Replace all entries, also in the file; without entries the file is removed."""
+        """Replace all entries, both in memory and in the file. If `entries` is empty, the file is removed."""
         self._entries = list(entries)
         if entries:
             self._disk.write_atomic(self._path, encode(entries))

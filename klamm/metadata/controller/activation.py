@@ -37,11 +37,11 @@ def activate(
 ) -> Decision[None, Message]:
     """Abort an unfinished metadata transaction, and bootstrap the log if it is empty.
 
-    `bootstrap` has the records of bootstrap.checkpoint. They are written in one transaction, so none of them takes
+    `bootstrap` has the records of bootstrap.checkpoint. They are written in one transaction, so that none of them takes
     effect if the controller fails between two batches.
 
-    Eligible leader replicas require a cluster-wide dynamic min.insync.replicas. It is set to `min_insync_replicas`, the
-    controller's static value.
+    If eligible leader replicas (KIP-966) are enabled, min.insync.replicas must exist as a cluster-wide dynamic config.
+    Bootstrapping then sets that config to `min_insync_replicas`, the controller's static value.
     """
     records: list[Message] = []
     is_empty = not image.features

@@ -28,7 +28,8 @@ AlteredPartition = AlteredTopic.PartitionData
 UNKNOWN_EPOCH = -1
 """The value that stands for an unknown broker epoch of an ISR member. Such an epoch is not checked.
 
-It is used if the leader does not know the epoch, or sends AlterPartition version 2.
+It is used if the partition leader does not know the member's epoch, or if it sends AlterPartition version 2, which has
+no such field.
 """
 
 
@@ -46,10 +47,15 @@ class IsrControl:
         self._current_broker = current_broker
 
     def alter_partition(self, request: AlterPartitionRequest) -> Work[Decision[AlterPartitionResponse, Message]]:
-        """Apply the proposed ISR changes, with an error code per partition. Raises KafkaError STALE_BROKER_EPOCH.
+        """Apply the proposed ISR changes. The response has an error code for each partition.
 
-        NOT_CONTROLLER means that the leader has newer epochs, so this controller is probably no longer active.
-        NEW_LEADER_ELECTED means that the change was made, and completed a reassignment that moved the leadership.
+        - NOT_CONTROLLER means that the partition leader knows a newer epoch than this controller does, so this
+          controller is
+          probably no longer the active one.
+        - NEW_LEADER_ELECTED means that the change was made, and that it completed a reassignment that moved the
+          leadership.
+
+        Raises KafkaError STALE_BROKER_EPOCH.
         """
         self._current_broker(request.broker_id, request.broker_epoch)
         records: list[Message] = []

@@ -17,9 +17,10 @@ _logger = logging.getLogger(__name__)
 
 _COUNT_MAX = 1000
 _RESERVED_DIRS = 100
-"""The number of reserved directory ids.
+"""The number of reserved directory ids (KIP-858).
 
-These lowest ids stand for states of a replica, not for directories (KIP-858).
+The lowest ids are reserved because they stand for special states of a replica, such as lost or unassigned, not for real
+directories.
 """
 
 
@@ -93,8 +94,8 @@ def _check_directories(request: BrokerRegistrationRequest, image: MetadataImage)
 def _check_features(request: BrokerRegistrationRequest, image: MetadataImage) -> None:
     """Check that the broker supports every finalized feature level.
 
-    A feature that the broker does not list is supported only at level 0. A feature unknown to the cluster is at level
-    0, so a broker that requires a higher level is rejected.
+    If the broker does not list a feature, it supports only level 0 of that feature. If the cluster does not know a
+    feature, the feature's level is 0, so a broker that requires a higher level is rejected.
     """
     offered = {f.name: (f.min_supported_version, f.max_supported_version) for f in request.features}
     for name, (low, high) in offered.items():

@@ -1,8 +1,8 @@
-"""The active controller's soft state about brokers, like Kafka's BrokerHeartbeatManager.
+"""The active controller's in-memory state about brokers, like Kafka's BrokerHeartbeatManager.
 
-This state is not in the log, and is lost when the leadership ends. It consists of:
+This state is not in the log, and is lost when the controller stops being active. It consists of:
 
-- each broker's session, a driver timer that every heartbeat restarts
+- each broker's session, which is a timer that every heartbeat restarts
 - the metadata offset that each broker has read
 - for a broker in controlled shutdown, the offset that the other brokers must reach before it may stop
 """
@@ -24,7 +24,7 @@ Timers = Sequence[SetTimer | CancelTimer]
 
 
 class SessionKey(NamedTuple):
-    """The key of the timer that fences a broker without heartbeats."""
+    """The key of the timer that fences a broker if its heartbeats stop."""
 
     broker_id: int
 
@@ -50,8 +50,8 @@ class BrokerSessions:
     def needs_session(self, broker_id: int) -> bool:
         """Return whether a broker needs a session.
 
-        The only exception is a broker that runs in this process and is the cluster's only broker. It cannot fail
-        without the controller failing too.
+        Every broker does, except for one that runs in the controller's process and is the cluster's only broker. Such a
+        broker cannot fail without the controller failing too.
         """
         others = (other for other in self._state().cluster.brokers if other != broker_id)
         return broker_id != self._local_broker_id or next(others, None) is not None
@@ -60,7 +60,9 @@ class BrokerSessions:
         return broker_id in self._sessions
 
     def start_all(self) -> Timers:
-        """Start a full session for every unfenced broker: a new controller has no heartbeats yet."""
+        """Give every unfenced broker a full session timeout, because a newly active controller has not received any
+        heartbeats yet.
+        """
         self._sessions.clear()
         self._metadata_offsets.clear()
         self._shutdown_offsets.clear()
@@ -71,7 +73,11 @@ class BrokerSessions:
         return timers
 
     def start_of_local(self) -> Timers:
-        """Start a session for the broker in this process, if it has none, now that it is no longer the only broker."""
+        """Start a session for the broker in this process, unless it already has one.
+
+        This is needed when a second broker registers, because the local broker has no session while it is the only
+        broker.
+        """
         local = self._local_broker_id
         broker = None if local is None else self._state().cluster.brokers.get(local)
         if broker is None or broker.fenced or self.has_session(broker.broker_id):
@@ -85,7 +91,7 @@ class BrokerSessions:
         return self._start(broker_id)
 
     def end(self, broker_id: int) -> Timers:
-        """End the session of a broker that was unregistered or may shut down."""
+        """End the session of a broker that was unregistered, or that has been allowed to shut down."""
         self.forget(broker_id)
         return self._cancel(broker_id)
 
@@ -104,7 +110,10 @@ class BrokerSessions:
         return broker_id in self._shutdown_offsets
 
     def begin_shutdown(self, broker_id: int, offset: int) -> None:
-        """Record a controlled shutdown. `offset` is the last record that moves partitions away from the broker."""
+        """Record that a broker has begun a controlled shutdown.
+
+        `offset` is the offset of the last record that moves partitions away from the broker.
+        """
         self._shutdown_offsets.setdefault(broker_id, offset)
 
     def others_have_read(self, broker_id: int) -> bool:

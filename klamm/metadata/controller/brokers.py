@@ -1,7 +1,8 @@
 """The broker lifecycle: registration, heartbeats, fencing, controlled shutdown and unregistration (KIP-631).
 
-A broker is fenced when it registers, and a heartbeat unfences it once it has caught up. In a controlled shutdown, other
-brokers take over its partitions, and it may stop once all of them have read those changes.
+A broker is fenced when it registers, and a heartbeat unfences it once it has caught up with the metadata log. In a
+controlled shutdown, other brokers take over the broker's partitions. The broker may stop once all other brokers have
+read those changes.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class BrokerControl:
 
     `local_broker_id` is the id of the broker that shares a process with the quorum's only voter, or None. That broker
     has no session while it is the only broker. If the log still shows it as unfenced at startup, its previous process
-    was killed.
+    must have been killed, and `fence_dead_local` fences it.
     """
 
     def __init__(
@@ -76,9 +77,9 @@ class BrokerControl:
     def register(self, request: BrokerRegistrationRequest) -> Decision[int, Message]:
         """Register a broker. The response is its broker epoch. Raises KafkaError with Kafka's codes.
 
-        DUPLICATE_BROKER_REGISTRATION means that the previous incarnation's session has not expired. A broker that does
-        not send its previous epoch (`previous_broker_epoch`) may have lost records, and is removed from every ISR and
-        ELR.
+        DUPLICATE_BROKER_REGISTRATION means that the session of the broker's previous process has not expired. A broker
+        that does not send its previous epoch (`previous_broker_epoch`) did not shut down cleanly and may have lost
+        records. It is therefore removed from every ISR, and from the eligible leader replicas (ELR).
         """
         image = self._state()
         if request.cluster_id != self._cluster_id:
@@ -163,12 +164,15 @@ class BrokerControl:
         return [*self._leadership.after_fencing(broker_id), _change(broker, fenced=FENCE)]
 
     def on_leadership(self) -> Timers:
-        """Start a session for every unfenced broker: a new controller has no heartbeats yet."""
+        """Give every unfenced broker a full session timeout, because a newly active controller has not received any
+        heartbeats yet.
+        """
         return self._sessions.start_all()
 
     def fence_dead_local(self) -> Decision[None, Message]:
-        """Fence the broker in this process if the log still shows it as unfenced at startup, which means that its
-        previous incarnation was killed.
+        """Fence the broker in this process if the log still shows it as unfenced at startup.
+
+        That happens if the broker's previous process was killed.
         """
         local = self._state().cluster.brokers.get(self._local_broker_id) if self._local_broker_id is not None else None
         if local is None or local.fenced:

@@ -51,11 +51,11 @@ class ClientQuotaControl:
         self._state = state
 
     def alter(self, request: AlterClientQuotasRequest) -> Work[Decision[AlterClientQuotasResponse, Message]]:
-        """Set and remove quotas, or only validate them (`validate_only`). Each entity has its own error code in the
-        response.
+        """Set and remove quotas, or only validate the request if it has `validate_only`.
 
-        If an entity appears twice, its first change is applied, but the response reports an error for it, as in Kafka.
-        Raises KafkaError if an entity has far more components or quotas than a valid request could have.
+        Each entity has its own error code in the response. If an entity appears twice, its first change is applied, but
+        the response reports an error for it, as in Kafka. Raises KafkaError if an entity has far more components or
+        quotas than a valid request could have.
         """
         records: list[Message] = []
         rows_by_entity: dict[tuple[tuple[str, str | None], ...], AlterClientQuotasResponse.EntryData] = {}
@@ -128,7 +128,7 @@ def _limits(entity: Entity) -> Mapping[str, float | None]:
 def _is_address(text: str) -> bool:
     """Return whether `text` is an IP address or a plausible host name.
 
-    Kafka resolves the host name. klamm cannot, because controller commands do no I/O.
+    Kafka checks a host name by resolving it. klamm checks only its form, because controller commands must not do I/O.
     """
     for family in (socket.AF_INET, socket.AF_INET6):
         try:

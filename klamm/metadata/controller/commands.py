@@ -1,7 +1,7 @@
 """Runs the controller's commands one at a time, and spreads a long command over several event loop iterations.
 
-Other commands wait until a long one has finished. A command's records are always written atomically: more than
-RECORDS_PER_STEP become a metadata transaction (KIP-868).
+Other commands wait until a long command has finished. A command's records are always written atomically. If there are
+more than RECORDS_PER_STEP records, they are written as a metadata transaction (KIP-868).
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class CommandQueue:
         """The commands that arrived while a long one was running."""
 
     def execute(self, command: Command[R]) -> R | Reply[R]:
-        """Run `command`, at once unless a long one is running. Returns its response or a Reply. Raises KafkaError."""
+        """Run `command` now, or queue it if a long command is running.
+
+        Return its response, or a Reply if the response must wait. Raises KafkaError.
+        """
         if self._is_busy:
             reply: Reply[R] = Reply()
             self._waiting.append(partial(self._execute_waiting, command, reply, self._clock.monotonic_ms()))
@@ -105,7 +108,10 @@ class CommandQueue:
             self._is_draining = False
 
     def _write(self, records: Sequence[Message]) -> Work[None]:
-        """Append the records in chunks as a transaction, which the caller ends. Aborts the transaction on error."""
+        """Begin a metadata transaction, and append the records to it in chunks.
+
+        The caller must end the transaction. If an error occurs, this method aborts the transaction.
+        """
         is_begun = False
         try:
             for part in in_parts([BeginTransactionRecord(name="Large change"), *records], RECORDS_PER_STEP):

@@ -1,7 +1,8 @@
 """The operations of IncrementalAlterConfigs on a single config key, and the values that result.
 
-The controller uses this for all resources. A broker uses it to validate changes to its own settings before forwarding
-them. `ConfigRules` is the controller's view of the known config keys, which the server implements.
+The controller uses this module for all resources. A broker also uses it to validate changes to its own settings before
+forwarding them. `ConfigRules` is the interface through which the controller learns about the known config keys. The
+server implements that interface.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Changes the dynamic configs of topics, brokers, groups and client metrics.
 
-`ConfigRules`, which the server provides, knows the types and ranges of keys. The controller decides which records to
-write, and checks what eligible leader replicas (ELR) require.
+The types and ranges of values are checked by `ConfigRules`, which the server provides. This module decides which
+records to write. It also enforces the rules for min.insync.replicas that eligible leader replicas (ELR, KIP-966) depend
+on.
 """
 
 from __future__ import annotations
@@ -131,9 +132,11 @@ class ConfigControl:
         return rows, records
 
     def _check_cordoned_dirs(self, resource: ConfigResource, changes: Sequence[Alteration]) -> ApiError | None:
-        """Refuse a change that adds a directory to `cordoned.log.dirs`, for a request that no broker has validated.
+        """Reject a change that adds a directory to `cordoned.log.dirs`.
 
-        Only the broker itself knows which directories it has.
+        This check applies to requests that no broker has validated.
+
+        The controller cannot accept such a change, because only the broker itself knows which directories it has.
         """
         current = self._state().config(*resource)
         for change in changes:
@@ -224,8 +227,9 @@ class ConfigControl:
         return None
 
     def _clear_elr(self, resource: ConfigResource, altered: Sequence[ConfigRecord]) -> list[Message]:
-        """Return the records that clear the eligible leader replicas (ELR) if min.insync.replicas has changed, which
-        invalidates them.
+        """Return the records that clear the eligible leader replicas (ELR) if min.insync.replicas has changed.
+
+        They must be cleared because they are only valid for the previous value.
         """
         if not self._state().is_elr_enabled:
             return []
@@ -253,7 +257,10 @@ def _duplicates(resources: Iterable[ConfigResource]) -> Work[set[ConfigResource]
 
 
 def _invalid_resource(resource: ConfigResource, is_direct: bool) -> ApiError | None:
-    """Check the resource type and node id. Kafka's controllers and brokers word these errors differently."""
+    """Return the error for an invalid resource type or node id, or None.
+
+    The message depends on `is_direct`, because Kafka's controllers and brokers word these errors differently.
+    """
     resource_type, name = resource
     if resource_type not in _RESOURCE_TYPES:
         return ApiError(errors.INVALID_REQUEST, f"Unknown resource type {resource_type}{'.' if is_direct else ''}")

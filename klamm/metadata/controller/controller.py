@@ -1,8 +1,8 @@
 """The active controller's state machine. Its components (`topics`, `brokers`, ...) read the state and return records.
 
-The state is a metadata image that includes appended batches before they are committed. Images are immutable, so
-dropping the image undoes uncommitted changes. `seal` returns the image after each batch, to be published after the
-commit.
+The state is a metadata image that includes all appended batches, even those that are not committed yet. Images are
+immutable, so uncommitted changes are undone by simply dropping the image. After each batch, `seal` returns the new
+image, which is published once the batch is committed.
 """
 
 from __future__ import annotations

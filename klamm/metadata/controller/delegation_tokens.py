@@ -79,9 +79,9 @@ class TokenControl:
         return Decision(record, [record])
 
     def renew(self, token_hmac: bytes, principal: str, period_ms: int, now_ms: int) -> Decision[int, Message]:
-        """Extend a token by `period_ms`, or by the default if that is not positive.
+        """Renew a token for `period_ms`, or for the default period if `period_ms` is not positive.
 
-        Respond with the new expiry time.
+        The response is the token's new expiry time.
         """
         token = self._find(token_hmac)
         _check_current(token, now_ms)
@@ -90,7 +90,10 @@ class TokenControl:
         return _expiring(token, _later(now_ms, min(period_ms, limit_ms) if period_ms > 0 else limit_ms))
 
     def expire(self, token_hmac: bytes, principal: str, period_ms: int, now_ms: int) -> Decision[int, Message]:
-        """Make a token expire after `period_ms`, or remove it if that is negative. Respond with the expiry time."""
+        """Make a token expire after `period_ms`, or remove the token if `period_ms` is negative.
+
+        The response is the expiry time.
+        """
         token = self._find(token_hmac)
         _check_renewer(token, principal)
         if period_ms < 0:

@@ -24,8 +24,8 @@ def decide(
 ) -> Work[Decision[DeleteTopicsResponse, Message]]:
     """Delete the requested topics that are valid.
 
-    The response has one result for each requested name or id. If a topic was requested by id and fails, its result has
-    no name.
+    The response has one result for each requested name or id. If a topic was requested by id and cannot be deleted, its
+    result has no topic name.
     """
     results: list[Result] = []
 

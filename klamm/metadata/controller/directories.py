@@ -87,9 +87,10 @@ class DirectoryControl:
         return errors.NONE
 
     def offline(self, broker: BrokerRegistration, directories: Sequence[bytes]) -> list[Message]:
-        """Return the records for newly failed directories.
+        """Return the records that take a broker's newly failed directories offline.
 
-        A broker repeats its failed directories in every heartbeat.
+        Directories that are already known to have failed are ignored, because a broker repeats its failed directories
+        in every heartbeat.
         """
         lost = [directory for directory in broker.log_dirs if directory in directories]
         if not lost:

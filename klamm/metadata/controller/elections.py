@@ -29,7 +29,7 @@ _UNAVAILABLE = {
     UNCLEAN: errors.ELIGIBLE_LEADERS_NOT_AVAILABLE,
 }
 ELECTIONS_MAX = 1000
-"""The most periodic elections in one batch. The rest follows after a short delay."""
+"""The maximum number of periodic elections in one batch. The remaining elections run after a short delay."""
 RECORDS_PER_REQUEST_MAX = 10_000
 _ELECTIONS_PER_STEP = 16
 _AGAIN_MS = 10.0
@@ -43,8 +43,8 @@ class ElectionSettings(NamedTuple):
     """The intervals of the periodic elections.
 
     `balance_interval_ms` is leader.imbalance.check.interval.seconds, or None if auto.leader.rebalance.enable is false.
-    `unclean_interval_ms` is Kafka's unclean.leader.election.interval.ms. A KRaft controller ignores
-    leader.imbalance.per.broker.percentage.
+    `unclean_interval_ms` is Kafka's unclean.leader.election.interval.ms. There is no field for
+    leader.imbalance.per.broker.percentage, because KRaft controllers ignore that setting.
     """
 
     balance_interval_ms: float | None = 300_000.0
@@ -67,10 +67,10 @@ class ElectionControl:
         return timers
 
     def elect_leaders(self, request: ElectLeadersRequest) -> Work[Decision[ElectLeadersResponse, Message]]:
-        """Run the requested elections, with an error code per partition.
+        """Run the requested elections. The response has an error code for each partition.
 
-        A request for all partitions (null) omits those that need no election from the response. Raises KafkaError
-        POLICY_VIOLATION for too many elections.
+        If the request's topic list is null, it covers all partitions, and the response omits the partitions that need
+        no election. Raises KafkaError POLICY_VIOLATION if there are too many elections.
         """
         kind = request.election_type
         if kind not in _ELECTIONS:

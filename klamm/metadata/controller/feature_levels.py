@@ -30,7 +30,10 @@ _UNKNOWN_FEATURE: Final = VersionRange(0, 0)
 
 
 class QuorumVersion(Protocol):
-    """The level of kraft.version, which is in the control records of the quorum, not in metadata records."""
+    """The interface for reading and raising kraft.version.
+
+    Unlike other features, kraft.version is stored in the quorum's control records, not in metadata records.
+    """
 
     @property
     def kraft_version(self) -> int: ...
@@ -68,10 +71,10 @@ class FeatureControl:
         self._static_voters = static_voters
 
     def update(self, request: UpdateFeaturesRequest) -> Work[Decision[UpdateFeaturesResponse, Message]]:
-        """Change feature levels, or only validate the request (`validate_only`). The first invalid update fails the
-        whole request.
+        """Change feature levels, or only validate the request if it has `validate_only`.
 
-        A successful response has a result for each feature. These results are not sent in version 2 and later.
+        If any update is invalid, the whole request fails with the error of the first such update. A successful response
+        has a result for each feature, but these results are sent only before version 2.
         """
         rows = request.feature_updates
         requested: dict[str, _Update] = {}

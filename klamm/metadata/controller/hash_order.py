@@ -1,6 +1,7 @@
 """The iteration order of Java's HashMap, in which Kafka keeps the items of some requests.
 
-It determines which of several errors is returned, and the order of the records of one request.
+klamm imitates this order because it determines which of several errors is returned, and in which order a request's
+records are written.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 DEFAULT_CAPACITY: Final = 16
-"""The capacity of a Java HashMap that is created without one."""
+"""The capacity of a Java HashMap that is created without an explicit initial capacity."""
 _CHARACTERS_MAX: Final = 16384
 
 
@@ -23,9 +24,10 @@ def string_hash(text: str) -> int:
 
 
 def in_hash_order(names: Iterable[str], capacity: int = DEFAULT_CAPACITY) -> list[str]:
-    """Return the distinct names in the iteration order of a Java HashMap with this initial capacity.
+    """Return the distinct names in the iteration order of a Java HashMap whose initial capacity is `capacity`.
 
-    Input larger than any valid request keeps its original order, because hashing it would take too long.
+    If the names are longer in total than any valid request allows, they are returned in their original order, because
+    hashing them would take too long.
     """
     distinct = list(dict.fromkeys(names))
     if sum(map(len, distinct)) > _CHARACTERS_MAX:

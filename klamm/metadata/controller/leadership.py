@@ -1,6 +1,7 @@
-"""Changes of leaders and ISRs when brokers are fenced, unfenced, unregistered, or lose records.
+"""Changes leaders and ISRs when brokers are fenced, unfenced or unregistered, or when they lose records.
 
-Reads an image and returns records. The affected partitions are found by iterating over all partitions.
+The methods read a metadata image and return records. They find the affected partitions by iterating over all
+partitions.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ def effective_topic_config(
 ) -> str | None:
     """Return a topic's effective value for a config key.
 
-    The first value that is set wins: the topic's own, this node's dynamic broker config, the cluster-wide default, the
-    static config.
+    The first value that is set wins, in this order: the topic's own config, this node's dynamic broker config, the
+    cluster-wide dynamic default, and the static config.
     """
     for configs in (
         image.config(TOPIC_RESOURCE, topic),
@@ -57,9 +58,10 @@ class Leadership:
         return self._update(lambda partition: not partition.has_leader, add=broker_id)
 
     def after_unregistering(self, broker_id: int) -> list[PartitionChangeRecord]:
-        """Remove the broker from every ISR.
+        """Return the records that remove an unregistered broker from every ISR.
 
-        The broker is not removed from any ELR. Partitions that have it in their ELR only get a new election.
+        The broker stays in the eligible leader replicas (ELR) of a partition. Such a partition only gets a new leader
+        election.
         """
         return [
             *self.after_fencing(broker_id),
@@ -89,9 +91,9 @@ class Leadership:
     ) -> PartitionChangeRecord | None:
         """Return the record that assigns the broker's replica to `directory`, or None if nothing changes.
 
-        If `directory` is LOST_DIR, the replica has lost its records, so it is removed from the ELR. Kafka keeps such a
-        replica in the ELR, so it can later become leader with an empty log, and make the other replicas truncate their
-        logs.
+        If `directory` is LOST_DIR, the replica has lost its records, so it is removed from the eligible leader replicas
+        (ELR). This differs from Kafka, which keeps such a replica in the ELR. In Kafka, the replica can therefore later
+        become leader with an empty log, and make the other replicas truncate their logs.
         """
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
@@ -112,9 +114,10 @@ class Leadership:
     def _next_last_known_leader(
         self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
     ) -> int | None:
-        """Choose a new last known leader for a leaderless partition whose last leader has lost its log.
+        """Choose a new last known leader for a leaderless partition whose last known leader has lost its log.
 
-        The partition then waits for the returned replica instead. Return None to leave the last known leader unchanged.
+        Return the broker id of the chosen replica, or None to leave the last known leader unchanged. The partition
+        stays without a leader until the chosen replica can be elected.
         """
         last = partition.last_known_elr if rules.elr_enabled else partition.isr
         if partition.has_leader or len(last) != 1 or last[0] not in partition.replicas:
@@ -133,7 +136,9 @@ class Leadership:
         return next(filter(rules.is_alive, eligible), eligible[0]) if eligible else None
 
     def after_unclean_shutdown(self, broker_id: int) -> list[PartitionChangeRecord]:
-        """Remove the broker from every ISR and ELR: without a clean shutdown it may lack records."""
+        """Remove the broker from every ISR and from all eligible leader replicas (ELR), because it may have lost
+        records in its unclean shutdown.
+        """
         if not self._state().is_elr_enabled:
             return self.after_fencing(broker_id)
         return [
@@ -146,8 +151,9 @@ class Leadership:
     ) -> Callable[[PartitionRegistration], ElectionRules]:
         """Return a function that gives the election rules for each partition of `topic`.
 
-        The brokers `remove` and `unclean` must not lead. The broker `add` may lead even if it is still fenced.
-        Elections are unclean if the topic allows it (unclean.leader.election.enable).
+        `remove`, `add` and `unclean` are broker ids. The brokers `remove` and `unclean` cannot be elected. The broker
+        `add` can be elected even if it is still fenced. Unclean elections are allowed if the topic has
+        unclean.leader.election.enable.
         """
         image = self._state()
         brokers, elr_enabled = image.cluster.brokers, image.is_elr_enabled

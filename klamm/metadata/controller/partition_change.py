@@ -1,8 +1,8 @@
 """Computes a partition's change: replicas, ISR, leader and eligible leader replicas (ELR, KIP-966).
 
-This is a pure function of the partition, the target state and the live brokers, like Kafka's PartitionChangeBuilder.
-The result depends on the order of the steps, so that order is Kafka's: complete a reassignment, determine the ELR,
-elect a leader, then record the differences.
+Like Kafka's PartitionChangeBuilder, this is a pure function of the partition, the target state and the live brokers.
+The steps run in Kafka's order, because the result depends on it: complete a reassignment, determine the ELR, elect a
+leader, and then record the differences.
 """
 
 from __future__ import annotations
@@ -74,9 +74,10 @@ class _Elected(NamedTuple):
 def change_partition(
     partition: PartitionRegistration, topic_id: bytes, partition_id: int, rules: ElectionRules, target: PartitionTarget
 ) -> PartitionChangeRecord | None:
-    """Return the record that moves the partition to `target` and elects a leader, or None if nothing changes.
+    """Return the record that changes the partition to the state `target` and elects a leader, or None if nothing
+    changes.
 
-    If the target's ISR completes a reassignment, the same record ends it.
+    If the ISR in `target` completes a reassignment, the same record also ends the reassignment.
     """
     record = PartitionChangeRecord(partition_id=partition_id, topic_id=topic_id)
     isr = tuple(partition.isr if target.isr is None else target.isr)
@@ -155,7 +156,7 @@ def _elect(
 def _keep_last_known_leader(partition: PartitionRegistration, record: PartitionChangeRecord) -> None:
     """Store the last known leader when the partition becomes leaderless, and clear it when a leader is elected.
 
-    The last known leader may be elected again even if the ELR is empty.
+    It is stored so that it can be elected again even if there are no eligible leader replicas (ELR).
     """
     if record.leader == NO_LEADER and not partition.last_known_elr:
         record.last_known_elr = [partition.leader]

@@ -50,7 +50,10 @@ class ReassignmentControl:
     def alter(
         self, request: AlterPartitionReassignmentsRequest
     ) -> Work[Decision[AlterPartitionReassignmentsResponse, Message]]:
-        """Start, replace or (with null replicas) cancel reassignments. Each partition has its own error."""
+        """Start, replace or cancel reassignments. A null replica list cancels a partition's reassignment.
+
+        The response has an error code for each partition.
+        """
         records: list[Message] = []
         # For an empty request, Kafka's response has the default values of the message.
         response = AlterPartitionReassignmentsResponse(

@@ -1,8 +1,10 @@
 """Places new replicas in stripes across racks and brokers, like Kafka's StripedReplicaPlacer.
 
-Every partition starts at the next rack, and every round over a rack starts at its next broker, so that leaders and
-replica pairs are spread evenly. The first rack and broker are random. A leader is never placed on a fenced broker.
-`check_manual_assignment` validates replicas that a user has chosen instead.
+Each partition starts one rack later than the previous partition. Each round through a rack's brokers starts one broker
+later than the previous round. This spreads leaders and replica pairs evenly. The first rack and broker are random. A
+leader is never placed on a fenced broker.
+
+If a user has chosen the replicas instead, `check_manual_assignment` validates them.
 """
 
 from __future__ import annotations
@@ -31,7 +33,10 @@ class UsableBroker(NamedTuple):
 
 
 class _Stripe:
-    """The fenced or the unfenced brokers of one rack. Each round starts one broker later than the previous round."""
+    """One rack's list of either fenced or unfenced brokers.
+
+    Each round through the list starts one broker later than the previous round.
+    """
 
     def __init__(self, brokers: list[int], randrange: Callable[[int], int]) -> None:
         self.brokers = sorted(brokers)

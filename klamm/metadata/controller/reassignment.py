@@ -14,10 +14,11 @@ from klamm.tuples import NamedTuple
 
 
 class Reassignment(NamedTuple):
-    """A reassignment in progress: the partition's replicas during the reassignment, the replicas being removed, and
-    those being added.
+    """A reassignment in progress.
 
-    The replica list has the target replicas in the requested order, followed by the ones being removed.
+    `replicas` is the partition's replica list during the reassignment: the target replicas in the requested order,
+    followed by the replicas that are being removed. `removing` and `adding` list the replicas that are being removed
+    and added.
     """
 
     replicas: tuple[int, ...]
@@ -28,7 +29,8 @@ class Reassignment(NamedTuple):
 class Reverted(NamedTuple):
     """A partition's replicas and ISR after its reassignment is cancelled.
 
-    `is_unclean` means that no original replica was left in the ISR, so the first replica was put into it.
+    `is_unclean` is True if none of the original replicas was still in the ISR. The first replica has then been put into
+    the ISR.
     """
 
     replicas: tuple[int, ...]
@@ -37,7 +39,10 @@ class Reverted(NamedTuple):
 
 
 def reassign(current: Sequence[int], target: Sequence[int]) -> Reassignment:
-    """Start a reassignment from `current`, which includes the replicas of an unfinished reassignment, to `target`."""
+    """Return the reassignment that moves a partition from the replicas `current` to the replicas `target`.
+
+    If an earlier reassignment is unfinished, `current` includes both its old and its new replicas.
+    """
     removing = tuple(sorted(set(current) - set(target)))
     return Reassignment((*target, *removing), removing, tuple(sorted(set(target) - set(current))))
 
@@ -45,9 +50,10 @@ def reassign(current: Sequence[int], target: Sequence[int]) -> Reassignment:
 def completed(
     replicas: tuple[int, ...], removing: tuple[int, ...], adding: tuple[int, ...], isr: tuple[int, ...]
 ) -> tuple[tuple[int, ...], tuple[int, ...]] | None:
-    """Return the final (replicas, ISR) if `isr` completes a reassignment, or else None.
+    """Return the final (replicas, ISR) if `isr` completes a reassignment, and otherwise None.
 
-    All added replicas must be in sync. If the number of replicas decreases, all remaining ones must be in sync.
+    A reassignment is complete when all added replicas are in sync. If it reduces the number of replicas, all remaining
+    replicas must be in sync too.
     """
     if not removing and not adding:
         return None

@@ -1,7 +1,8 @@
 """Checks topic names, and finds names that collide.
 
-'.' and '_' become the same character in metric names, so two topics must not differ only in them. Where a broker's
-file system ignores case, they must not differ only in case either: their partitions would share a directory.
+Two topic names collide if they differ only in '.' and '_', because both become the same character in metric names. If a
+broker's file system ignores case, two names also collide if they differ only in case, because their partitions would
+share a directory.
 """
 
 from __future__ import annotations
@@ -17,8 +18,9 @@ CLUSTER_METADATA = "__cluster_metadata"
 SCHEMAS_TOPIC = "_schemas"
 """The topic in which the Schema Registry stores schemas."""
 IGNORES_CASE = "klamm.ignores.case"
-"""The name of a pseudo-feature that a broker lists in its registration if one of its log directories is
-case-insensitive. Its level is always 0.
+"""The name of a pseudo-feature with which a broker reports that one of its log directories is case-insensitive.
+
+The broker lists the feature in its registration. Its level is always 0.
 """
 _RESERVED = (CLUSTER_METADATA, "__consumer_offsets", "__transaction_state", "__share_group_state", SCHEMAS_TOPIC)
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")

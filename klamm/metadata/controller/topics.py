@@ -1,7 +1,9 @@
-"""Creates and deletes topics, and adds partitions. Checks and records are in Kafka's order.
+"""Creates and deletes topics, and adds partitions.
 
-All records of a request are written atomically, for every topic with its configs and partitions. Large requests are
-processed in steps.
+The checks run, and the records are written, in the same order as in Kafka.
+
+All records of a request are written atomically, including each topic's configs and partitions. Large requests are
+processed in steps, so that they do not block the event loop.
 """
 
 from __future__ import annotations
@@ -70,7 +72,10 @@ class TopicControl:
         self._entropy = entropy
 
     def create_topics(self, request: CreateTopicsRequest) -> Work[Decision[CreateTopicsResponse, Message]]:
-        """Create the valid topics, or only describe them (`validate_only`). Each topic has its own error."""
+        """Create the valid topics, or only report what would be created if the request has `validate_only`.
+
+        The response has an error code for each topic.
+        """
         counts = yield from _count(topic.name for topic in request.topics)
         valid = [t for t in request.topics if counts[t.name] == 1 and t.name != CLUSTER_METADATA]
         try:
@@ -272,7 +277,10 @@ class TopicControl:
         return partitions
 
     def _partition(self, replicas: Sequence[int]) -> PartitionRegistration | None:
-        """Build a new partition whose ISR is its replicas on active brokers. Return None if there are none."""
+        """Build a new partition. Its ISR consists of the replicas that are on active brokers.
+
+        Return None if no replica is on an active broker.
+        """
         cluster = self._state().cluster
         isr = tuple(broker_id for broker_id in replicas if cluster.is_active(broker_id))
         if not isr:

@@ -11,17 +11,17 @@ if TYPE_CHECKING:
 
 UNKNOWN: Final = 0
 ANY: Final = 1
-"""In a filter, matches any resource type, pattern type, operation or permission."""
+"""The filter value that matches any resource type, pattern type, operation or permission."""
 MATCH: Final = 2
 LITERAL: Final = 3
 PREFIXED: Final = 4
-"""Pattern types."""
+"""`MATCH`, `LITERAL` and `PREFIXED` are the pattern types, which say how an ACL's resource name is compared."""
 ALL: Final = 2
 """The operation that includes all others."""
 DENY: Final = 2
 ALLOW: Final = 3
 WILDCARD: Final = "*"
-"""The literal name that stands for all resources, and the host that stands for all hosts."""
+"""The `*` that stands for all resources as a literal resource name, and for all hosts as a host."""
 
 
 class AclFilter(NamedTuple):

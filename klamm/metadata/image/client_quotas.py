@@ -18,7 +18,10 @@ IP: Final = "ip"
 ENTITY_TYPES: Final = (USER, CLIENT_ID, IP)
 
 MATCH_EXACT, MATCH_DEFAULT, MATCH_ANY = 0, 1, 2
-"""`match_type` of a component: a certain name, the default entity, or any name including the default."""
+"""The `match_type` values of a filter component.
+
+They match one specific name, the default entity, or any name including the default.
+"""
 
 Filter = Mapping[str, tuple[int, str | None]]
 """Entity type -> (match type, name)."""

@@ -25,7 +25,10 @@ class Endpoint(NamedTuple):
 
 
 class BrokerRegistration(NamedTuple):
-    """A registered broker. `broker_epoch` is the registration's offset. `listeners` and `features` are by name."""
+    """A registered broker.
+
+    `broker_epoch` is the log offset of its registration record. `listeners` and `features` are keyed by name.
+    """
 
     broker_id: int
     broker_epoch: int
@@ -45,7 +48,10 @@ class BrokerRegistration(NamedTuple):
         return not self.fenced and not self.in_controlled_shutdown
 
     def default_directory(self) -> bytes:
-        """Return the directory id for a new replica. The controller knows it only if the broker has one directory."""
+        """Return the directory id for a new replica on this broker.
+
+        The controller knows the directory only if the broker has exactly one. Otherwise the result is a placeholder id.
+        """
         if not self.log_dirs:
             return MIGRATING_DIR
         return self.log_dirs[0] if len(self.log_dirs) == 1 else UNASSIGNED_DIR
@@ -59,14 +65,17 @@ class BrokerRegistration(NamedTuple):
     def takes_replicas(self) -> bool:
         """Whether new replicas can be placed on the broker.
 
-        That is not allowed during a controlled shutdown, or if all its directories are cordoned. Being fenced does not
-        prevent it, even after a controlled shutdown.
+        They cannot while the broker is in controlled shutdown, or if all its directories are cordoned. A fenced broker
+        can take replicas, even if it was fenced at the end of a controlled shutdown.
         """
         is_stopping = self.in_controlled_shutdown and not self.fenced
         return not is_stopping and not self.is_cordoned
 
     def has_online_directory(self, directory: bytes) -> bool:
-        """Return whether a replica in `directory` can be online. An unassigned or migrating id counts as online."""
+        """Return whether a replica in `directory` can be online.
+
+        The placeholder ids UNASSIGNED_DIR and MIGRATING_DIR count as online.
+        """
         if directory == LOST_DIR:
             return False
         return not self.log_dirs or directory in (UNASSIGNED_DIR, MIGRATING_DIR) or directory in self.log_dirs

@@ -1,4 +1,4 @@
-"""Computes the delta between two images, for a snapshot that has replaced the log."""
+"""Computes the delta between two metadata images. It is needed when a fetched snapshot has replaced the log."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The whole metadata at one offset (`MetadataImage`), and changes to it (`MetadataDelta`).
 
-Images are immutable, so readers can keep them. Images share the parts that did not change. Transactions are resolved by
-the caller: a delta gets no aborted records.
+Images are immutable, so readers can keep them. Successive images share the parts that did not change. A delta knows
+nothing about metadata transactions, so the caller must not pass it the records of an aborted transaction.
 """
 
 from __future__ import annotations
@@ -30,9 +30,12 @@ GROUP_RESOURCE = 32
 """Resource types of configs (`resource_type` in records and requests)."""
 
 ConfigResource = tuple[int, str]
-"""(resource type, name); a broker resource named "" is the default of all brokers."""
+"""A config resource, as (resource type, name).
+
+The broker resource with the name "" holds the defaults for all brokers.
+"""
 QuotaEntity = tuple[tuple[str, str | None], ...]
-"""Sorted pairs (entity type, name); a null name is the default entity."""
+"""A quota entity, as sorted (entity type, name) pairs. A name of None stands for the default entity of that type."""
 
 
 class MetadataImage(NamedTuple):
@@ -73,7 +76,7 @@ EMPTY = MetadataImage(-1, -1, {}, ClusterImage({}, {}), EMPTY_TOPICS, {}, 0, {},
 
 
 class MetadataDelta:
-    """Changes to `image`. Parts without changes are None."""
+    """The changes to the metadata image `image`. An attribute is None if that part of the metadata has not changed."""
 
     def __init__(self, image: MetadataImage) -> None:
         self.image = image
@@ -232,7 +235,9 @@ class MetadataDelta:
         self._table("delegation_tokens").pop(record.token_id, None)
 
     def _nothing(self, record: Message) -> None:
-        """Ignore a record without state: a no-op, a transaction marker, or the former ZooKeeper migration state."""
+        """Ignore a record that changes no state: a no-op, a transaction marker, or the obsolete ZooKeeper migration
+        state.
+        """
 
     # The changed parts, copied from the image on the first change.
 
@@ -268,7 +273,7 @@ class MetadataDelta:
         return configs
 
     def replace_table(self, name: str, table: Mapping[Any, Any]) -> None:
-        """Replace `scram_credentials`, `acls` or `delegation_tokens`."""
+        """Replace one whole table of the image. `name` is "scram_credentials", "acls" or "delegation_tokens"."""
         self._tables[name] = dict(table)
 
     def _table(self, name: str) -> dict[Any, Any]:

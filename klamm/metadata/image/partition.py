@@ -108,6 +108,9 @@ def from_record(record: PartitionRecord) -> PartitionRegistration:
 
 
 def _shared(isr: Sequence[int], replicas: tuple[int, ...]) -> tuple[int, ...]:
-    """Return the ISR as a tuple. To save memory, this is `replicas` itself in the common case that they are equal."""
+    """Return the ISR as a tuple.
+
+    If it equals `replicas`, as it usually does, the `replicas` tuple is reused to save memory.
+    """
     members = tuple(isr)
     return replicas if members == replicas else members

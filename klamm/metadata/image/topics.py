@@ -30,7 +30,7 @@ class TopicImage(NamedTuple):
 
 
 class TopicsImage(NamedTuple):
-    """All topics. Both tables have the same objects and must not be modified."""
+    """All topics, by name and by id. Both dicts hold the same `TopicImage` objects, and must not be modified."""
 
     by_name: Mapping[str, TopicImage]
     by_id: Mapping[bytes, TopicImage]

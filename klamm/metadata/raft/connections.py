@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class RaftNode(NamedTuple):
-    """The receiver of a request. The ids of bootstrap servers are -2 and below, as their node ids are unknown."""
+    """The receiver of a request.
+
+    Bootstrap servers get the made-up ids -2 and below, because their real node ids are unknown.
+    """
 
     node_id: int
     host: str
@@ -105,7 +108,10 @@ class RequestManager:
         return -math.inf if connection is None else self._timeout_ms(connection)
 
     def in_flight_until_ms(self, now_ms: float) -> float | None:
-        """Return the timeout of a pending request to any node, or None if none is pending."""
+        """Return the time at which a pending request times out, whichever node it was sent to.
+
+        Return None if no request is pending.
+        """
         self._drop_expired(now_ms)
         for connection in self._connections.values():
             if connection.failed_ms is None:
@@ -113,11 +119,10 @@ class RequestManager:
         return None
 
     def ready_bootstrap(self, now_ms: float, entropy: Entropy, voters: Sequence[RaftNode]) -> RaftNode | None:
-        """Pick a bootstrap server that is ready for a request, or else one of `voters`. Return None while a request is
-        pending.
+        """Pick a node to ask for the leader: a bootstrap server that is ready for a request, or else one of `voters`.
 
-        Kafka tries only the bootstrap servers. With that rule, a removed voter whose only bootstrap server is itself
-        would never find the quorum.
+        Return None while a request is pending. Kafka tries only the bootstrap servers. klamm also tries the voters,
+        because otherwise a removed voter whose only bootstrap server is itself would never find the quorum.
         """
         if self.in_flight_until_ms(now_ms) is not None:
             return None

@@ -1,9 +1,12 @@
-"""The Raft core without I/O: an input goes in, and a list of effects comes out.
+"""The Raft core, which does no I/O: it takes an input, and returns a list of effects (I/O actions) for the caller to
+execute.
 
-The caller must execute the effects in order, and sync where they say so, because the log's durability depends on it.
-Time and randomness are injected. The algorithm is KRaft's: followers pull (KIP-595), a PreVote precedes each election
-(KIP-996), and voters can change (KIP-853). As in Kafka, a quorum of one elects itself immediately. Modules that only
-larger quorums need are imported on first use, to keep a single node's startup fast.
+The caller must execute the effects in order, and sync wherever an effect requires it, because the log's durability
+depends on that. Time and randomness are injected.
+
+The algorithm is KRaft's: followers pull (KIP-595), a PreVote precedes each election (KIP-996), and voters can change
+(KIP-853). As in Kafka, a quorum of one elects itself immediately. Modules that only larger quorums need are imported on
+first use, to keep a single node's startup fast.
 """
 
 from __future__ import annotations
@@ -27,7 +30,10 @@ class Raft(RaftReplica):
     """One replica of the quorum, driven by `step`."""
 
     def step(self, now_ms: float, event: Input) -> list[Effect]:
-        """Handle one input. `now_ms` is monotonic. Raises NotLeader, RaftError; KafkaError for UpgradeKRaftVersion."""
+        """Handle one input, and return the effects that the caller must execute. `now_ms` is the monotonic time.
+
+        Raises NotLeader or RaftError. An UpgradeKRaftVersion input may also raise KafkaError.
+        """
         self.effects = []
         if isinstance(event, Synced):
             self._synced(event)
@@ -50,7 +56,10 @@ class Raft(RaftReplica):
         return effects
 
     def _poll(self, now_ms: float) -> None:
-        """Run the current role's due actions. The leader of a quorum of one has no deadlines."""
+        """Run the current role's actions that are due.
+
+        The leader of a single-voter quorum has no timed actions, unless requests are waiting or it is stopping.
+        """
         state = self.state
         is_idle = isinstance(state, Leader) and not (state.parked or state.change or state.is_resigning)
         if is_idle and self.is_only_voter and not self.is_shutting_down:

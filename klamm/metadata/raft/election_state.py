@@ -1,6 +1,6 @@
-"""The `quorum-state` file: the current epoch, the vote of this replica, and the leader, as one line of JSON.
+"""The `quorum-state` file, which stores the current epoch, this replica's vote and the leader as one line of JSON.
 
-It must be on disk before anything that depends on it is sent or written.
+A change must be synced to this file before the replica sends or writes anything that depends on the change.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ class InvalidQuorumState(Exception):
 
 
 def encode(state: ElectionState, kraft_version: int, voter_ids: tuple[int, ...] = ()) -> bytes:
-    """Encode the file: version 0 with the static voters' ids, or version 1 for dynamic voters."""
+    """Encode the file. For static voters, it has version 0 and lists the voters' ids.
+
+    For dynamic voters, it has version 1.
+    """
     if kraft_version == 0:
         row: dict[str, object] = {
             "clusterId": "",

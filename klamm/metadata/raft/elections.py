@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 
 
 def start(raft: RaftReplica, now_ms: float) -> None:
-    """Enter the role that follows from quorum-state, as Kafka does.
+    """Enter the initial role, based on the quorum-state file, as Kafka does.
 
-    A former leader begins as resigned: its unsynced records may be lost, and their offsets must not be reused in the
-    same epoch. A replica that voted for itself continues as candidate.
+    A former leader begins as resigned, because it may have lost unsynced records, and their offsets must not be reused
+    in the same epoch. A replica that voted for itself continues as a candidate.
     """
     election, epoch = raft.stored, raft.epoch
     deadline_ms = raft.election_deadline_ms(now_ms)
@@ -81,10 +81,10 @@ def handle_vote(raft: RaftReplica, request: VoteRequest, listener_name: str, now
 
 
 def add_vote(raft: RaftReplica, candidate: ReplicaKey, now_ms: float) -> None:
-    """Grant the vote to `candidate`: persist it, and restart the election timer.
+    """Grant the vote to `candidate`: persist the vote, and restart the election timer.
 
-    There is no need for this replica to start its own election soon, because the candidate's log is at least as up to
-    date as its own.
+    The timer is restarted because this replica need not start its own election soon: the candidate's log is at least as
+    up to date as this replica's log.
     """
     state, deadline_ms = raft.state, raft.election_deadline_ms(now_ms)
     if isinstance(state, Unattached):
@@ -123,12 +123,11 @@ def handle_vote_response(raft: RaftReplica, source_id: int, response: VoteRespon
 
 
 def request_votes(raft: RaftReplica, state: Prospective | Candidate, now_ms: float) -> float:
-    """Send Vote requests to the voters that have not responded, while the election can still be won. Return the next
-    deadline.
+    """Send Vote requests to the voters that have not responded, as long as the election can still be won.
 
-    Votes are requested only once the candidate's log is synced. A vote holds for the whole epoch, even if the candidate
-    restarts. A candidate that lost unsynced records in a restart could otherwise win without having all committed
-    records.
+    Return the next deadline. Votes are requested only once the candidate's log is synced, because a vote stays valid
+    for the whole epoch, even if the candidate restarts. A candidate that lost unsynced records in a restart could
+    otherwise win without having all committed records.
     """
     deadline_ms = state.election_deadline_ms
     if state.votes.is_rejected or raft.synced_offset < raft.log.end_offset:

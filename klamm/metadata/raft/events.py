@@ -63,8 +63,8 @@ class Tick(NamedTuple):
 class Synced(NamedTuple):
     """Input: everything below `offset` is on this replica's disk.
 
-    `truncations` is the core's truncation count when the sync began. The core ignores the sync if the log has been
-    truncated since.
+    `truncations` is the number of truncations that the core had counted when the sync began. If the log has been
+    truncated after that, the core ignores this input.
     """
 
     offset: int

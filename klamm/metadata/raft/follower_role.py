@@ -1,8 +1,8 @@
 """The follower role, for voters and observers: finds the leader, fetches records and snapshots, and keeps the replica's
 entry in the voter set current.
 
-A voter, or a replica that can become one, syncs its records before the next fetch. The leader takes the fetch offset as
-confirmation that all records below it are on disk.
+A voter, or a replica that can become one, syncs its records before the next fetch, because the leader takes the fetch
+offset as confirmation that all records below it are on disk.
 """
 
 from __future__ import annotations
@@ -65,7 +65,10 @@ def poll(raft: RaftReplica, state: Follower, now_ms: float) -> float:
 
 
 def find_leader(raft: RaftReplica, now_ms: float) -> float:
-    """Send a Fetch to a bootstrap server or another voter: the response names the leader. Returns when to try again."""
+    """Look for the leader by sending a Fetch to a bootstrap server or another voter, whose response names the leader.
+
+    Return the time at which to try again.
+    """
     if not _may_fetch(raft) or raft.entropy is None:
         return math.inf
     name = raft.settings.listener_name
@@ -134,9 +137,11 @@ def _fetch_request(raft: RaftReplica) -> FetchRequest:
 
 
 def _voter_update(raft: RaftReplica, state: Follower) -> RaftRequest | None:
-    """Return the UpdateRaftVoter request that corrects this voter's entry in the voter set, or None if it is current.
+    """Return the UpdateRaftVoter request that corrects this voter's entry in the voter set, or None if the entry is up
+    to date.
 
-    With kraft.version 0 every voter sends one, so that the leader knows all directory ids for an upgrade.
+    If kraft.version is 0, every voter sends this request to its leader, because the leader needs the directory ids of
+    all voters to upgrade kraft.version.
     """
     own = raft.own_voter
     is_due = raft.voters.needs_update(own) if raft.kraft_version > 0 else not state.has_updated_leader
@@ -144,9 +149,10 @@ def _voter_update(raft: RaftReplica, state: Follower) -> RaftRequest | None:
 
 
 def _membership_request(raft: RaftReplica) -> RaftRequest | None:
-    """Return the next auto-join request: first remove an old voter with this node id, then add this replica.
+    """Return the next request with which this replica makes itself a voter (auto-join), or None.
 
-    Returns None unless `controller.quorum.auto.join.enable` is set.
+    If the voter set has an old voter with this node id, the request removes that voter. Otherwise it adds this replica.
+    The result is always None unless `controller.quorum.auto.join.enable` is set.
     """
     settings = raft.settings
     if not (settings.auto_join and settings.can_become_voter and raft.kraft_version > 0):
@@ -231,7 +237,10 @@ def truncate(raft: RaftReplica, diverging: OffsetAndEpoch) -> None:
 
 
 def append(raft: RaftReplica, batches: tuple[FetchedBatch, ...]) -> None:
-    """Append the batches that continue the log. Stop at the first that does not, so that it is fetched again."""
+    """Append the fetched batches, as long as each begins at the log end and has a valid epoch.
+
+    The remaining batches are fetched again.
+    """
     appended = []
     for batch in batches:
         if batch.base_offset != raft.log.end_offset or not raft.log.last_epoch <= batch.epoch <= raft.epoch:

@@ -46,7 +46,7 @@ class QuorumHistory:
     def was_voter(self, key: ReplicaKey, high_watermark: int) -> bool:
         """Return whether `key` was a voter before the latest change of the voter set.
 
-        Always False once that change is known to be committed.
+        Once that change is known to be committed, the result is always False.
         """
         if len(self._voters) < 2 or self._voters[-1][0] < high_watermark:
             return False
@@ -86,9 +86,8 @@ class QuorumHistory:
         self._versions = [(offset, kraft_version)] if kraft_version else []
 
     def forget_before(self, start_offset: int) -> None:
-        """Drop the entries before `start_offset`.
-
-        The newest of them is kept, because it is still in effect at that offset.
+        """Drop the entries before `start_offset`, except for the newest one, which is still in effect at
+        that offset.
         """
         self._voters = _from(self._voters, start_offset)
         self._versions = _from(self._versions, start_offset)

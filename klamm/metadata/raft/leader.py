@@ -1,7 +1,7 @@
 """The state of the leader role: the progress of each replica, the high watermark, and pending requests.
 
-A record of an earlier epoch is not committed by counting replicas: a majority must have a record of the leader's own
-epoch (Raft §5.4.2).
+A record of an earlier epoch is not committed merely because a majority has it. The high watermark advances only once a
+majority also has a record of the leader's own epoch (Raft §5.4.2).
 """
 
 from __future__ import annotations
@@ -23,14 +23,17 @@ CHECK_QUORUM_FACTOR = 1.5
 A leader resigns if no majority has fetched from it within this time.
 """
 CAUGHT_UP_WITHIN_MS = 3_600_000
-"""The maximum time since the last fetch of a replica that is to become a voter.
+"""The time within which a replica must have fetched in order to be added as a voter.
 
-The replica must also have reached the log end at least once.
+The replica must also have reached the leader's log end at least once.
 """
 
 
 class ReplicaProgress:
-    """What the leader knows about one replica. Times are monotonic; minus infinity before the first fetch."""
+    """What the leader knows about one replica.
+
+    The times are monotonic, and are minus infinity before the replica's first fetch.
+    """
 
     __slots__ = ("end_offset", "key", "last_caught_up_ms", "last_fetch_leader_end", "last_fetch_ms")
 
@@ -58,8 +61,8 @@ class ReplicaProgress:
 class Leader(RoleState):
     """The state of the leader role. `high_watermark` is -1 until a record of this epoch is committed.
 
-    With kraft.version 0, `static_voters` has the voters as they describe themselves in UpdateRaftVoter. An upgrade to
-    version 1 writes them to the log and sets the field to None.
+    While kraft.version is 0, `static_voters` collects the voters' details from their UpdateRaftVoter requests. An
+    upgrade to version 1 writes these voters to the log, and sets `static_voters` to None.
     """
 
     __slots__ = (
@@ -130,11 +133,12 @@ class Leader(RoleState):
         return ends[len(ends) // 2] if ends else UNKNOWN
 
     def contacted_by(self, key: ReplicaKey, now_ms: float, timeout_ms: float) -> None:
-        """Record a request from the replica `key`. Restart the check-quorum timer once a majority has been in contact,
-        counting the leader itself.
+        """Record a request from the replica `key`, and restart the check-quorum timer once a majority has been in
+        contact.
 
-        If the leader is the only voter, it is a majority by itself. Requests from observers then restart the timer, so
-        that the timer has not run out when an observer becomes a voter.
+        The leader counts towards the majority, so a leader that is the only voter is a majority by itself. In that
+        case, requests from observers restart the timer, so that the timer has not already expired when an observer
+        becomes a voter.
         """
         if key.node_id == self.node_id:
             return

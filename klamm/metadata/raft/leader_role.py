@@ -65,7 +65,10 @@ def _announce(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
 
 
 def resign(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
-    """Stop leading in this epoch. Nothing is written: a leader that restarts begins as resigned anyway."""
+    """Stop leading in this epoch.
+
+    The quorum-state file is not written, because a leader that restarts begins as resigned anyway.
+    """
     deadline_ms = raft.election_deadline_ms(now_ms)
     voters = raft.voters.ids
     state = Resigned(leader.epoch, raft.node_id, leader.endpoints, voters, leader.by_log_end(), deadline_ms)
@@ -132,7 +135,10 @@ def _has_news(raft: RaftReplica, leader: Leader, fetch: ParkedFetch) -> bool:
 
 
 def _fetch(raft: RaftReplica, request: FetchRequest, listener_name: str, now_ms: float) -> FetchResponse:
-    """Build a Fetch response without waiting. A valid fetch offset counts as the replica's progress."""
+    """Build a Fetch response without waiting.
+
+    If the fetch offset is valid, it is also recorded as the replica's progress.
+    """
     if error_code := raft.leader_only_error(request.epoch):
         return _error_response(raft, error_code, listener_name)
     leader, log = raft.leader(), raft.log

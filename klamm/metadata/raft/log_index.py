@@ -1,6 +1,6 @@
-"""The core's view of the metadata log: start, end, epochs and snapshots, but not the records.
+"""The Raft core's view of the metadata log: its start and end offsets, epochs and snapshots, but not its records.
 
-The core updates it with each effect that changes the log, before that effect is executed.
+The core updates this view as soon as it emits an effect that changes the log, so the view can be ahead of the files.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ class OffsetAndEpoch(NamedTuple):
 
     @property
     def order(self) -> tuple[int, int]:
-        """The sort key to compare logs: first the epoch, then the length (Raft §5.4.1)."""
+        """The sort key that says which of two logs is more up to date.
+
+        It compares the epoch first, and then the offset (Raft §5.4.1).
+        """
         return self.epoch, self.offset
 
 
@@ -94,9 +97,13 @@ class LogIndex:
         return OffsetAndEpoch(offset, known_epoch)
 
     def validate(self, offset: int, epoch: int) -> tuple[int, OffsetAndEpoch]:
-        """Compare the log of a replica, which ends at `offset` with a record of `epoch`, with this one.
+        """Compare another replica's log with this one. The other log ends at `offset`, and its last record has `epoch`.
 
-        Returns VALID, DIVERGING with the position to truncate to, or NEEDS_SNAPSHOT with the id of the snapshot.
+        Return one of these results:
+
+        - VALID, if the other log is a prefix of this one.
+        - DIVERGING, with the offset and epoch to which the replica must truncate.
+        - NEEDS_SNAPSHOT, with the id of the snapshot that the replica must fetch.
         """
         if self.start_offset == offset == 0:
             return VALID, BOOTSTRAP_SNAPSHOT_ID

@@ -1,7 +1,8 @@
 """Kafka's requests and responses between the replicas of the metadata quorum, as plain values.
 
-They have no version, topic or cluster id: `wire.py` converts them. The `error_code` of a response is that of its
-partition; an error of the whole response reaches the core as `RequestFailed`.
+These values have no API version, topic or cluster id. `wire.py` converts them from and to Kafka's messages. The
+`error_code` of a response is the partition-level error code. A top-level error reaches the core as `RequestFailed`
+instead.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ UNKNOWN_OFFSET = -1
 
 
 class LeaderHint(NamedTuple):
-    """The epoch and leader that the responding replica knows, and the leader's endpoint on the request's listener."""
+    """The current epoch and leader, as far as the responding replica knows them.
+
+    The leader's endpoint is the one for the listener on which the request arrived.
+    """
 
     leader_id: int
     epoch: int
@@ -27,9 +31,11 @@ class LeaderHint(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """A Vote request. `voter` is the receiver (None in v0), and `last_offset` is the candidate's log end.
+    """A Vote request.
 
-    A PreVote carries the current epoch instead of the next one.
+    `voter` is the intended receiver, or None in version 0. `last_offset` is the candidate's log end offset.
+
+    A normal vote request has the candidate's new epoch, whereas a PreVote has the current epoch.
     """
 
     voter: ReplicaKey | None
@@ -81,7 +87,8 @@ class EndQuorumEpochResponse(NamedTuple):
 class FetchRequest(NamedTuple):
     """A replica's Fetch request.
 
-    `last_fetched_epoch` is 0 for an empty log. `high_watermark` is -1 if unknown, and the maximum int64 before v18.
+    `last_fetched_epoch` is 0 if the replica's log is empty. `high_watermark` is -1 if the replica does not know it.
+    Requests before version 18 do not have that field, so it is the maximum int64 for them.
     """
 
     replica: ReplicaKey
@@ -94,7 +101,10 @@ class FetchRequest(NamedTuple):
 
 
 class Read(NamedTuple):
-    """Records that are read when the response is sent: from `offset` to `end_offset`, at most `max_bytes`."""
+    """A placeholder for the records of a Fetch response, which are read only when the response is sent.
+
+    It stands for the records from `offset` to `end_offset`, up to a size of `max_bytes`.
+    """
 
     offset: int
     end_offset: int
@@ -102,7 +112,10 @@ class Read(NamedTuple):
 
 
 class FetchedBatch(NamedTuple):
-    """A whole batch from a Fetch response. `control` has its (offset, type id, body) records, `data` its bytes."""
+    """A whole batch from a Fetch response.
+
+    `control` holds the batch's control records as (offset, type id, body), and `data` holds the batch's bytes.
+    """
 
     base_offset: int
     next_offset: int
@@ -112,7 +125,10 @@ class FetchedBatch(NamedTuple):
 
 
 class FetchResponse(NamedTuple):
-    """A Fetch response. `records` is a Read on the sender's side, and the batches on the receiver's side."""
+    """A Fetch response. On the sender's side, `records` is a `Read` placeholder.
+
+    On the receiver's side, it holds the fetched batches.
+    """
 
     leader: LeaderHint
     error_code: int = errors.NONE
@@ -132,7 +148,7 @@ class FetchSnapshotRequest(NamedTuple):
 
 
 class ReadSnapshot(NamedTuple):
-    """Bytes of a snapshot file that are read when the response is sent."""
+    """A placeholder for a range of bytes in a snapshot file, which are read only when the response is sent."""
 
     snapshot_id: OffsetAndEpoch
     position: int

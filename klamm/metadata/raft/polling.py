@@ -15,12 +15,17 @@ if TYPE_CHECKING:
 _TICK_MIN_MS = 1
 """The minimum delay until the next Tick.
 
-An immediate Tick would find nothing to do, because `poll` has just run all due actions.
+Without this minimum, a Tick could be scheduled immediately. It would find nothing to do, because `poll` has just run
+all due actions.
 """
 
 
 def poll(raft: RaftReplica, now_ms: float) -> None:
-    """Run all due actions and set `deadline_ms`. A new role is polled right away, so one step completes a change."""
+    """Run all due actions and set `deadline_ms`.
+
+    If an action changes the role, the new role's due actions run right away, so that the role change is complete within
+    one step.
+    """
     while True:
         before = raft.state
         deadline_ms = _poll(raft, now_ms)

@@ -30,10 +30,13 @@ if TYPE_CHECKING:
 
 
 class RaftReplica:
-    """The state of one Raft replica. `election` is the content of quorum-state. `log` and `history` are updated here.
+    """The state of one Raft replica.
 
-    `endpoints` are the node's controller listeners, and default to its entry in the voter set. With static voters,
-    `bootstrap_servers` may be empty, and the voters' addresses are used instead. A quorum of one needs no `entropy`.
+    - `election` is the content of the quorum-state file.
+    - `log` and `history` are modified by the replica.
+    - `endpoints` are the node's controller listeners. They default to those in the node's entry in the voter set.
+    - `bootstrap_servers` may be empty if the voters are static. The voters' addresses are then used instead.
+    - `entropy` is not needed for a quorum of one.
     """
 
     def __init__(
@@ -109,21 +112,23 @@ class RaftReplica:
 
     @property
     def can_be_candidate(self) -> bool:
-        """Whether this replica may stand for election: it is a voter, or its removal is not known to be committed.
+        """Whether this replica may become a candidate.
 
-        Kafka allows only voters. But suppose that a leader removes itself, and loses its leadership before any other
-        replica has that record. It then has the longest log, so the other voters cannot elect anyone without it (Raft
-        thesis, §4.2.2).
+        It may if it is a voter, or if its removal from the voter set is not known to be committed.
+
+        Kafka lets only voters become candidates, but that rule can block all elections. Suppose that a leader removes
+        itself, and loses its leadership before any other replica has that record. It then has the longest log, so the
+        other voters cannot elect anyone without it (Raft thesis, §4.2.2).
         """
         return self.is_voter or self.history.was_voter(self.key, self.high_watermark)
 
     @property
     def served_end_offset(self) -> int:
-        """The offset up to which other replicas may fetch. A new voter set is not served until this leader has synced
-        it.
+        """The offset up to which other replicas may fetch.
 
-        A leader that lost the new set in a crash would continue with the previous voters. If one of those voters had
-        already read the new set, it might neither vote nor become a candidate.
+        A new voter set is not served until this leader has synced it. Otherwise, the leader could lose the new set in a
+        crash, and would then continue with the previous voters. If one of those voters had already read the new set, it
+        might neither vote nor become a candidate.
         """
         is_synced = self.voters_batch_offset < self.synced_offset
         return self.log.end_offset if is_synced else self.voters_batch_offset
@@ -134,7 +139,9 @@ class RaftReplica:
 
     @property
     def is_shutdown_complete(self) -> bool:
-        """Whether a replica that shuts down may stop: no other replica needs its vote or its records."""
+        """Whether a replica that is shutting down may stop now, because no other replica needs its vote or
+        its records.
+        """
         has_remote_leader = self.leader_id not in (NO_NODE, self.node_id)
         return self.is_shutting_down and (not self.is_voter or self.is_only_voter or has_remote_leader)
 
@@ -209,7 +216,10 @@ class RaftReplica:
         return now_ms + timeout_ms + jitter_ms
 
     def persist(self, election: ElectionState) -> None:
-        """Write quorum-state if it changes. Must precede every effect that depends on it."""
+        """Write the quorum-state file if `election` differs from its content.
+
+        The caller must do this before it adds any effect that depends on the new state.
+        """
         if election != self.stored:
             self.stored = election
             self.effects.append(Persist(election))
@@ -222,7 +232,9 @@ class RaftReplica:
     # -- the leader's log --
 
     def become_leader(self, epoch: int, granting: tuple[int, ...], now_ms: float) -> None:
-        """Begin the epoch that a majority voted for, with its control records."""
+        """Become the leader of `epoch`, which a majority has voted for, and append the control records that begin the
+        epoch.
+        """
         voters = self.voters
         leader = Leader(epoch, self.key, self.endpoints, voters, self.log.end_offset)
         leader.check_quorum_deadline_ms = now_ms + self.settings.fetch_timeout_ms * CHECK_QUORUM_FACTOR

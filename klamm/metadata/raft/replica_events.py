@@ -46,7 +46,10 @@ class Shutdown(NamedTuple):
 
 
 class RequestReceived(NamedTuple):
-    """A request of another replica or a tool on `listener_name`. The response is a SendResponse with `request_id`."""
+    """Input: another replica or a tool has sent a request to the listener `listener_name`.
+
+    The core answers with a SendResponse effect that has the same `request_id`.
+    """
 
     request_id: int
     message: RaftRequest
@@ -54,28 +57,31 @@ class RequestReceived(NamedTuple):
 
 
 class ResponseReceived(NamedTuple):
-    """The response to a SendRequest."""
+    """Input: the response to a SendRequest has arrived."""
 
     request_id: int
     message: RaftResponse
 
 
 class RequestFailed(NamedTuple):
-    """A SendRequest failed: the connection was lost, or the whole response is an error."""
+    """Input: a SendRequest has failed, because the connection was lost or the response has a top-level error."""
 
     request_id: int
     error_code: int
 
 
 class SnapshotTaken(NamedTuple):
-    """A snapshot of this replica's own state is complete on disk."""
+    """Input: this replica has finished writing a snapshot of its own state."""
 
     snapshot_id: OffsetAndEpoch
     size_bytes: int
 
 
 class SnapshotLoaded(NamedTuple):
-    """A fetched snapshot is complete, synced and has its final name. `kraft_version` and `voters` are its content."""
+    """Input: a fetched snapshot is complete, synced, and renamed to its final name.
+
+    `kraft_version` and `voters` were read from the snapshot.
+    """
 
     snapshot_id: OffsetAndEpoch
     size_bytes: int
@@ -84,7 +90,7 @@ class SnapshotLoaded(NamedTuple):
 
 
 class LogStartMoved(NamedTuple):
-    """The segments below `offset` and the snapshots before it were deleted."""
+    """Input: the segments and snapshots below `offset` were deleted."""
 
     offset: int
 
@@ -110,20 +116,26 @@ Input: TypeAlias = (
 
 
 class AppendFetched(NamedTuple):
-    """Append batches of the leader unchanged."""
+    """Effect: append the leader's batches unchanged."""
 
     batches: tuple[FetchedBatch, ...]
 
 
 class Truncate(NamedTuple):
-    """Truncate the log to `offset`. With `is_full`, delete the whole log and restart it at a snapshot's `offset`."""
+    """Effect: truncate the log to `offset`.
+
+    If `is_full` is true, delete the whole log instead, and restart it at `offset`, which is the end of a snapshot.
+    """
 
     offset: int
     is_full: bool = False
 
 
 class SendRequest(NamedTuple):
-    """Send a request. The result is a ResponseReceived or RequestFailed with the same `request_id`."""
+    """Effect: send a request.
+
+    The result comes back as a ResponseReceived or RequestFailed input with the same `request_id`.
+    """
 
     node: RaftNode
     request_id: int
@@ -131,7 +143,7 @@ class SendRequest(NamedTuple):
 
 
 class SendResponse(NamedTuple):
-    """Send the response to a RequestReceived."""
+    """Effect: send the response to a RequestReceived."""
 
     request_id: int
     message: RaftResponse

@@ -186,10 +186,10 @@ class Follower(RoleState):
         self.is_loading = False
 
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
-        """Return whether to grant the vote. A follower grants only PreVotes, and only until it has fetched from its
-        leader.
+        """Return whether to grant the vote.
 
-        This keeps a replica that is cut off from the leader from ending the epoch.
+        A follower grants only PreVotes, and only if it has not yet fetched from its current leader. This keeps a
+        replica that is cut off from the leader from starting an election while the leader is still working.
         """
         return is_pre_vote and not self.has_fetched and is_log_up_to_date
 

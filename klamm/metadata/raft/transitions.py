@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def enter(raft: RaftReplica, state: RoleState, *, is_persisted: bool = True) -> None:
-    """Change the role. Requests that wait for a former leader fail."""
+    """Change the replica's role. If the replica was the leader, the requests that are waiting for its response fail."""
     if is_persisted:
         raft.persist(state.election)
     before, raft.state = raft.state, state
@@ -55,7 +55,11 @@ def finish_voter_change(raft: RaftReplica, leader: Leader, error_code: int, mess
 
 
 def become_unattached(raft: RaftReplica, epoch: int, leader_id: int, now_ms: float) -> None:
-    """Become unattached: in a later epoch without a reachable leader, or in the same epoch after a lost PreVote."""
+    """Change to the unattached role.
+
+    This happens when the replica learns of a later epoch but cannot reach its leader, or when it loses a PreVote in the
+    same epoch.
+    """
     before = raft.state
     if not raft.can_be_candidate:
         deadline_ms = math.inf
@@ -90,7 +94,10 @@ def become_follower(
 
 
 def become_prospective(raft: RaftReplica, now_ms: float) -> None:
-    """Start a PreVote. Nothing is written: no state that must survive a crash changes."""
+    """Start a PreVote.
+
+    The quorum-state file is not written, because a PreVote changes no state that must survive a crash.
+    """
     before = raft.state
     votes = Votes(raft.voters, raft.node_id)
     enter(raft, Prospective(before, before.voted, votes, raft.election_deadline_ms(now_ms)), is_persisted=False)
@@ -116,7 +123,10 @@ def count_votes(raft: RaftReplica, now_ms: float) -> None:
 
 
 def lose_pre_vote(raft: RaftReplica, state: Prospective, now_ms: float) -> None:
-    """Follow the previous leader, if there was one, for another fetch timeout."""
+    """Handle a lost PreVote. If the replica knows a leader, it follows that leader again for another fetch timeout.
+
+    Otherwise it becomes unattached.
+    """
     if state.leader_id != NO_NODE and state.endpoints:
         become_follower(raft, state.epoch, state.leader_id, state.endpoints, now_ms)
     else:
@@ -126,11 +136,12 @@ def lose_pre_vote(raft: RaftReplica, state: Prospective, now_ms: float) -> None:
 def maybe_transition(
     raft: RaftReplica, leader_id: int, epoch: int, endpoints: tuple[VoterEndpoint, ...], now_ms: float
 ) -> None:
-    """Adopt the epoch and leader that another replica reports. Raises RaftError for a second leader in the current
-    epoch.
+    """Adopt the epoch and leader that another replica reports.
+
+    Raises RaftError for a second leader in the current epoch.
 
     If this node has lost its disk, other replicas may still report it as the leader of an epoch that it does not know.
-    The node then records itself as that epoch's leader. With no leader recorded, it could grant a vote, and the epoch
+    The node then records itself as that epoch's leader. If it recorded no leader, it could grant a vote, and the epoch
     would get a second leader.
     """
     state = raft.state
@@ -158,8 +169,9 @@ def handle_leader_hint(raft: RaftReplica, error_code: int, hint: LeaderHint, now
 
     Return whether the request succeeded, or None if the caller must go on to handle the rest of the response.
 
-    A response with no new information counts as a failure. This starts the retry backoff, without which the request
-    would be repeated thousands of times a second. A role transition resets all connections, so no backoff follows it.
+    A response counts as a failure if it is outdated, or if it only says that its sender is not the leader. The failure
+    starts the retry backoff, without which the request would be repeated thousands of times a second. There is no
+    backoff after a role transition, because the transition resets all connections.
     """
     endpoints = (hint.endpoint,) if hint.endpoint is not None else raft.voters.endpoints(hint.leader_id)
     if hint.epoch < raft.epoch or error_code == errors.UNKNOWN_LEADER_EPOCH:

@@ -1,7 +1,7 @@
 """The leader's side of changes to the voter set and kraft.version (KIP-853).
 
-A change adds or removes one voter and begins only after the previous change is committed, so that the majorities before
-and after it overlap.
+A change adds or removes only one voter, and begins only after the previous change is committed. This ensures that any
+majority of the old voter set overlaps with any majority of the new one.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def are_voters_committed(raft: RaftReplica, leader: Leader) -> bool:
 def complete(raft: RaftReplica, leader: Leader, now_ms: float) -> None:
     """Finish the voter change in progress if it is committed or has timed out.
 
-    A timeout does not undo a record that is already written.
+    If the change times out after its record was written, the record stays in the log and can still be committed.
     """
     change = leader.change
     if change is None:
@@ -119,7 +119,10 @@ def handle_add(
 def handle_api_versions_response(
     raft: RaftReplica, source_id: int, response: ApiVersionsResponse, now_ms: float
 ) -> bool:
-    """Write the future voter into the voter set if it supports the current kraft.version."""
+    """Handle the ApiVersions response of a replica that is being added as a voter.
+
+    If the replica supports the current kraft.version, write the new voter set.
+    """
     leader = raft.state
     change = leader.change if isinstance(leader, Leader) else None
     if not isinstance(leader, Leader) or change is None or not _awaits_versions(change, source_id):

@@ -133,7 +133,10 @@ class VoterSet(NamedTuple):
         return VoterSet.of([*(v for v in self.voters if v.node_id != voter.node_id), voter])
 
     def without(self, key: ReplicaKey) -> VoterSet | None:
-        """Return a set without the voter, or None if it is not a member or is the only one."""
+        """Return a voter set without the voter `key`.
+
+        Return None if `key` is not a voter, or if it is the only voter.
+        """
         voter = self.voter(key.node_id)
         if voter is None or voter.key != key or len(self.voters) == 1:
             return None

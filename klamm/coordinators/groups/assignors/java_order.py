@@ -36,7 +36,9 @@ def member_order(member_ids: Collection[str], added: Iterable[str] = ()) -> list
 
 
 def process_order(process_ids: Collection[str], member_count: int) -> list[str]:
-    """Order process ids like a `HashMap` sized for `member_count` keys and filled by `computeIfAbsent`."""
+    """Order process ids like a Java `HashMap` that was sized for `member_count` keys and filled by
+    `computeIfAbsent`.
+    """
     return _computed_order(process_ids, string_hash, 1 << (member_count - 1).bit_length())
 
 
@@ -79,7 +81,10 @@ def computed_order(keys: Collection[K], hash_of: Callable[[K], int], expected: i
 
 
 def _computed_order(keys: Collection[K], hash_of: Callable[[K], int], capacity: int) -> list[K]:
-    """Imitate `computeIfAbsent`, which prepends a new key to its bucket and resizes one key later than `put`."""
+    """Order keys like a Java `HashMap` that starts with `capacity` buckets and is filled by `computeIfAbsent`.
+
+    Unlike `put`, `computeIfAbsent` prepends a new key to its bucket, and it resizes the table one key later.
+    """
     mask = _grown_capacity(len(keys) - 1, capacity) - 1
     newest_first = list(keys)
     newest_first.reverse()

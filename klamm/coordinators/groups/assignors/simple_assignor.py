@@ -52,7 +52,10 @@ def assign_shares(
 
 
 class _Sharing:
-    """Balances a set of partitions over their subscribers, which are identified by index."""
+    """Balances a set of partitions over the members that subscribe to them.
+
+    Members are identified by their index in the group.
+    """
 
     def __init__(self, keys: Sequence[Key], readers: Sequence[int], hash_of: Callable[[Key], int]) -> None:
         self._keys, self._readers, self._hash_of = keys, readers, hash_of
@@ -79,9 +82,9 @@ class _Sharing:
         self._assign(owned)
 
     def _revoke(self, owned: Sequence[dict[bytes, set[int]]]) -> None:
-        """Revoke partitions from members above their quota.
+        """Revoke partitions from the members that are above their quota.
 
-        Then, if a partition has too many members, revoke it from some.
+        Then, if a partition is still shared by too many members, revoke it from the surplus members.
         """
         for number, held in self._held.items():
             excess = len(held) - self._quotas.get(number, 0)

@@ -53,7 +53,7 @@ class _Builder:
     def _sorted(self, topic_ids: Iterable[bytes]) -> list[bytes]:
         """Sort topics by their number of partitions per subscriber, highest first.
 
-        On a tie, fewer subscribers come first.
+        On a tie, the topic with fewer subscribers comes first.
         """
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:

@@ -63,9 +63,9 @@ def _assign_evenly(group: GroupSpec) -> dict[str, Assignment]:
 def _kept(
     assignment: Assignment, topic_ids: Set[bytes], quota: int, unassigned: list[tuple[bytes, int]]
 ) -> tuple[int, Assignment]:
-    """Trim a member's assignment to `quota`, and append the excess partitions to `unassigned`.
+    """Trim a member's assignment to at most `quota` partitions, and append the excess partitions to `unassigned`.
 
-    Return the unfilled quota and the partitions that the member keeps.
+    Return how many partitions the member still needs to reach its quota, and the partitions that it keeps.
     """
     if len(assignment) == 1:
         # Fast path, which almost all members of a large group take.

@@ -87,19 +87,23 @@ class ClassicGroup(Group):
         self.protocol_name: str | None = None
         self.leader_id: str | None = None
         self.members: dict[str, ClassicMember] = {}
-        """The members by member id. Only this class may modify the dict, because `_rebalance` must stay in sync with
-        it.
+        """The members by member id.
+
+        Only this class may modify the dict, because the counts in `_rebalance` must stay in sync with the members.
         """
         self._rebalance: RebalanceMembers | None = None
         """Rebalance bookkeeping, built on demand. None while no JoinGroup or SyncGroup is outstanding."""
         self.static_members = _NO_STATIC_MEMBERS
         """Instance id -> member id (KIP-345)."""
         self.new_member_added = False
-        """Whether a member joined during the initial rebalance delay, which extends the delay."""
+        """Whether a member has joined during the initial rebalance delay. If so, the delay is extended."""
         self.is_storing = False
         """Whether this generation's assignment is appended but not yet committed."""
         self._subscriptions: tuple[bytes, ...] | frozenset[str] | None = None
-        """The cache for `subscribed_topics`. Until first use, it holds the members' undecoded metadata."""
+        """The cache for `subscribed_topics`.
+
+        Until that property is first read, the cache holds the members' undecoded metadata.
+        """
 
     def transition(self, state: GroupState, now_ms: int) -> None:
         self.previous_state, self.state = self.state, state
@@ -234,7 +238,10 @@ class ClassicGroup(Group):
         return new
 
     def restore_static(self, old: ClassicMember) -> None:
-        """Undo `replace_static` after the new member id could not be persisted."""
+        """Put the static member `old` back into the group.
+
+        This undoes `replace_static` if the new member id could not be persisted.
+        """
         assert old.group_instance_id is not None
         self.rebalance.remove(self.replace_static(old.group_instance_id, old.member_id))
         self.members[old.member_id] = old
@@ -258,7 +265,10 @@ class ClassicGroup(Group):
         return member.join_reply
 
     def respond_to_join(self, member: ClassicMember, response: JoinGroupResponse | None) -> None:
-        """Complete the member's pending JoinGroup, if any. If `response` is None, the caller resolves the reply."""
+        """Answer the member's pending JoinGroup, if it has one.
+
+        If `response` is None, the JoinGroup only stops counting as pending, and the caller must resolve its reply.
+        """
         reply = member.join_reply
         if reply is not None:
             self.rebalance.joining -= 1
@@ -308,9 +318,9 @@ class ClassicGroup(Group):
     # Protocols
 
     def supports(self, protocol_type: str, protocols: Protocols) -> bool:
-        """Return whether a member with `protocols` can join.
+        """Return whether a member that supports `protocols` can join.
 
-        One of these protocols must be supported by all current members.
+        It can join only if at least one of these protocols is also supported by all current members.
         """
         if self.state is EMPTY:
             return bool(protocol_type) and bool(protocols)
@@ -429,7 +439,7 @@ class ClassicGroup(Group):
             self._sessions.keep_alive(changes, self, member)
 
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """Accept every OffsetFetch, as classic groups do not check the member."""
+        """Accept every OffsetFetch, because classic groups do not check which member sent it."""
 
     def validate_offset_delete(self) -> None:
         if self.state is not EMPTY and self.protocol_type != CONSUMER:
@@ -452,8 +462,9 @@ class ClassicGroup(Group):
 
         - If the group has never had members, the period starts at the commit.
         - If the group is empty, the period starts when the group became empty.
-        - In a stable group of consumers, the period starts at the commit. Only offsets of unsubscribed topics expire
-          there.
+        - If the group is stable and its members are consumers, the period starts at the commit. In such a group, only
+          the
+          offsets of topics without subscribers expire.
         """
         if self.protocol_type is None:
             return commit_ms
@@ -484,6 +495,7 @@ def classic_group(groups: Groups, group_id: str) -> ClassicGroup | None:
 def join_error(code: int, member_id: str) -> JoinGroupResponse:
     """Build a JoinGroup error response.
 
-    Its protocol name is null, which the request handler replaces for versions below 7.
+    The protocol name in the response is null. Versions below 7 do not allow that, so the request handler replaces it
+    for those versions.
     """
     return JoinGroupResponse(error_code=code, protocol_name=None, leader="", member_id=member_id, members=[])

@@ -38,11 +38,14 @@ JoinDecision = Decision[JoinGroupResponse, Entry]
 _MEMBER_ID_REQUIRED_SINCE: Final = 4  # KIP-394
 _SKIP_ASSIGNMENT_SINCE: Final = 9  # KIP-814
 _KAFKA_PYTHON_DELAY_MS: Final = 150
-"""The minimum initial rebalance delay if a group's first member is kafka-python and `klamm.lenient` is set.
+"""The minimum initial rebalance delay of a group whose first member is kafka-python.
 
-kafka-python joins before it has its topics' metadata, which it requests up to 100 ms later (`retry_backoff_ms`). If it
-is elected leader before then, it assigns nothing and rejoins. If a poll times out during that second join, kafka-python
-3.0 never reads a record. Kafka's default delay of 3 s hides this bug.
+It applies only if `klamm.lenient` is set.
+
+The delay avoids a bug in kafka-python, which joins before it has its topics' metadata, and requests the metadata up to
+100 ms later (`retry_backoff_ms`). If the client is elected leader before it has the metadata, it assigns nothing and
+rejoins. If a poll times out during that second join, kafka-python 3.0 never reads a record. Kafka's default delay of 3
+s hides this bug.
 """
 
 
@@ -61,7 +64,9 @@ class ClassicJoin:
         self._groups, self._rebalance, self._settings, self._entropy = groups, rebalance, settings, entropy
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> JoinDecision:
-        """Add a member to a group, which the coordinator has already created if necessary.
+        """Handle JoinGroup by adding the member to its group.
+
+        If the group is new, the caller must have created it already.
 
         The response is a pending Reply while the group waits for its other members.
         """

@@ -17,8 +17,8 @@ Protocols = Mapping[str, bytes]
 class ClassicMember:
     """A member of a classic group.
 
-    `protocols` holds all protocols that the member supports, but only the selected one after a reload from the log.
-    Strings and numbers are interned, because there can be many members.
+    `protocols` holds all protocols that the member supports. After a reload from the log, it holds only the protocol
+    that the group selected. Strings and numbers are interned to save memory, because there can be many members.
     """
 
     __slots__ = (
@@ -58,7 +58,10 @@ class ClassicMember:
         self.protocols = protocols
         self.assignment = assignment
         self.is_new = False
-        """Whether the member has yet to complete its first join. Until then, only the join timeout applies."""
+        """Whether the member has yet to complete its first join.
+
+        While this is true, the join timeout for new members applies instead of the session timeout.
+        """
         self.join_reply: Reply[JoinGroupResponse] | None = None
         self.sync_reply: Reply[SyncGroupResponse] | None = None
 

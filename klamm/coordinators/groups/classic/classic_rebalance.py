@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 def joined(group: ClassicGroup, member_id: str) -> JoinGroupResponse:
     """Build the JoinGroup response for a member of the current generation.
 
-    Only the leader's response lists the members.
+    Only the response for the group's leader lists the members.
     """
     members = []
     if group.leader_id == member_id:
@@ -70,7 +70,8 @@ class ClassicRebalance:
     def prepare_or_complete(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
         """Start a rebalance after a membership change.
 
-        If the group is already in its join phase, end that phase if all members have joined.
+        If the group is already in its join phase, no new rebalance starts. Instead, the join phase ends if all members
+        have joined.
         """
         if group.can_rebalance:
             self.prepare(changes, group, reason, delay_min_ms)
@@ -101,7 +102,10 @@ class ClassicRebalance:
             self._set_join_timer(changes, group)
 
     def maybe_complete_join(self, changes: Changes, group: ClassicGroup) -> None:
-        """End the join phase if all members have joined. An initial delay is never cut short."""
+        """End the join phase if all members have joined.
+
+        A group that is still in its initial rebalance delay keeps waiting.
+        """
         if group.state is PREPARING_REBALANCE and group.previous_state is not EMPTY and group.has_all_joined:
             self.complete_join(changes, group)
 
@@ -164,7 +168,11 @@ class ClassicRebalance:
         )
 
     def _expire_initial(self, group_id: str, delay_ms: int, remaining_ms: int) -> Decision[None, Any]:
-        """End the initial delay, or extend it (up to the rebalance timeout) if a member has joined meanwhile."""
+        """Handle the end of the initial rebalance delay.
+
+        If a member has joined during the delay, extend the delay, at most up to the rebalance timeout. Otherwise end
+        the join phase.
+        """
         changes = Changes()
         group = classic_group(self._groups, group_id)
         if group is None or group.state is not PREPARING_REBALANCE:
@@ -231,7 +239,10 @@ class ClassicRebalance:
         changes.set_timer(("session", group.group_id, member.member_id), member.session_timeout_ms, self._session_end)
 
     def expect(self, changes: Changes, group_id: str, member_id: str, timeout_ms: int) -> None:
-        """Set a timer that removes a member or pending member id unless it sends a request within `timeout_ms`."""
+        """Set a timer that removes `member_id` from the group unless its client sends a request within `timeout_ms`.
+
+        `member_id` may also be an id that was issued to a client but has not been used to join yet.
+        """
         changes.set_timer(("session", group_id, member_id), timeout_ms, self._session_end)
 
     def _expire_session(self, key: tuple[str, str, str]) -> Decision[None, Any]:

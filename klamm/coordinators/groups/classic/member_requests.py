@@ -127,7 +127,9 @@ class MemberRequests:
     # LeaveGroup
 
     def leave(self, request: LeaveGroupRequest) -> LeaveDecision:
-        """Remove members by member id, or by instance id alone as admin clients do.
+        """Handle LeaveGroup.
+
+        The request names each member by its member id, or only by its instance id, as admin clients do.
 
         Raises KafkaError UNKNOWN_MEMBER_ID if there is no such group.
         """
@@ -174,5 +176,8 @@ class MemberRequests:
 
 
 def _differ(requested: str | None, current: str | None) -> bool:
-    """Return whether a request's protocol differs from the group's. Clients before version 5 send None."""
+    """Return whether a request's protocol differs from the group's protocol.
+
+    None never counts as different, because SyncGroup requests before version 5 do not name a protocol.
+    """
     return requested != current and requested is not None and current is not None

@@ -27,7 +27,8 @@ class RebalanceMembers:
         self.pending_join: dict[str, str] = {}
         """The member ids that were issued to clients, but have not been used to join yet (KIP-394).
 
-        Each id maps to itself, so that the member can reuse the same string object when it joins.
+        Each id maps to itself, so that a joining member can reuse the stored string object instead of keeping a second
+        copy.
         """
         self.pending_sync: dict[str, None] = {}
         """Members of this generation that have not sent SyncGroup yet."""

@@ -1,8 +1,8 @@
 """Serves JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of consumer groups.
 
-The coordinator assigns partitions to these members as to any other, so JoinGroup responses name no leader. Heartbeat
-responses ask a member to rejoin when it must revoke partitions or can take new ones. The member epoch serves as the
-generation id.
+The coordinator assigns partitions to classic members just as it does to the other members, so JoinGroup responses name
+no leader. Heartbeat responses ask a member to rejoin when it must revoke partitions or can take new ones. The member
+epoch serves as the generation id.
 """
 
 from __future__ import annotations
@@ -186,7 +186,10 @@ class ClassicMembers:
     def _member(
         self, group: ConsumerGroup, request: SyncGroupRequest | HeartbeatRequest
     ) -> tuple[ConsumerMember, ClassicProtocol]:
-        """Return the sender of a request and its classic protocol. Raises KafkaError if its id or epoch is wrong."""
+        """Return the member that sent the request, and that member's `ClassicProtocol`.
+
+        Raises KafkaError if the member id or the epoch in the request is wrong.
+        """
         if request.group_instance_id is None:
             member = group.member(request.member_id)
         else:

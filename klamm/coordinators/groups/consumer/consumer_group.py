@@ -46,7 +46,7 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 
     type_name = "consumer"
     must_join: Set[str] = frozenset()
-    """The classic members that have a deadline for their next JoinGroup. Not persisted."""
+    """The ids of the classic members that must send a JoinGroup before a deadline. The set is not persisted."""
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -55,11 +55,19 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         """Instance id -> member id."""
         self.subscriptions = Subscriptions()
         self.has_old_topics = False
-        """Whether the log still has the partition metadata record that Kafka 4.0 wrote."""
+        """Whether the log still has this group's partition metadata record, an obsolete record type that Kafka 4.0
+        wrote.
+        """
         self._taken: dict[bytes, dict[int, int]] | None = None
-        """Topic id -> partition -> the owner's epoch. Only built once the group has a second member."""
+        """The partitions that members own: topic id -> partition -> the owner's epoch.
+
+        It is None until the group has a second member.
+        """
         self._holding: dict[str, None] | None = None
-        """The members with assigned partitions. None until the group has more than `HOLDERS_MAX` members."""
+        """An index of the ids of the members that have assigned partitions.
+
+        It is None until the group has more than `HOLDERS_MAX` members.
+        """
 
     # Records
 
@@ -149,10 +157,10 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         return any(member.assigned_since(topic_id, partition) is not None for member in self.members.values())
 
     def holders(self) -> list[Holder]:
-        """Return the members that own partitions, to be listed in a group event. The list is empty if more than
-        `HOLDERS_MAX` members own partitions.
+        """Return the members that own partitions, so that they can be listed in the group's event history.
 
-        This runs on every join, so large groups use an index instead of scanning all members.
+        The list is empty if more than `HOLDERS_MAX` members own partitions. Because this method runs on every join,
+        large groups use an index instead of scanning all members.
         """
         members: Iterable[ConsumerMember] = self.members.values()
         if len(self.members) > HOLDERS_MAX:

@@ -48,7 +48,10 @@ from klamm.tuples import NamedTuple
 log = logging.getLogger(__name__)
 
 ReplaceClassic = Callable[[Changes, Group], ConsumerGroup]
-"""Converts a group of another type to a consumer group. Raises GROUP_ID_NOT_FOUND if that is not possible."""
+"""A function that converts a group of another type to a consumer group.
+
+It raises GROUP_ID_NOT_FOUND if that is not possible.
+"""
 
 
 def heartbeat_error(code: int, message: str | None = None) -> ConsumerGroupHeartbeatResponse:
@@ -81,7 +84,8 @@ class ConsumerHeartbeat:
     ) -> Decision[ConsumerGroupHeartbeatResponse, Entry]:
         """Handle a heartbeat.
 
-        `pattern_error` is set if the request's regex is invalid. As in Kafka, errors about the member take precedence.
+        `pattern_error` is the error to report if the request's regex is invalid. As in Kafka, it is reported only after
+        the member has passed its own checks.
         """
         changes = Changes()
         try:
@@ -277,7 +281,7 @@ def advance(
 
 
 def _is_up_to_date(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopics) -> bool:
-    """Return whether `advance` can be skipped for an unchanged member."""
+    """Return whether the group and an unchanged member are both up to date, so that `advance` can be skipped."""
     return (
         group.epoch == group.target_epoch
         and member.is_reconciled_to(group.epoch)

@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeAlias
 from klamm.tuples import NamedTuple
 
 Owned: TypeAlias = Mapping[bytes, Mapping[int, int]]
-"""Topic id -> partition -> epoch in which it was assigned."""
+"""The partitions that a member owns: topic id -> partition -> the epoch in which the partition was assigned."""
 NOTHING: Final[Owned] = {}
 
 
@@ -82,16 +82,19 @@ class OwnedTopic(Protocol):
 
 
 def owns_any(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Return whether the member reports (in `owned`) at least one of the partitions `of`. True if `owned` is None."""
+    """Return whether the partitions that a member reports as `owned` include at least one partition that is in `of`.
+
+    Return True if `owned` is None, which means that the member reported nothing.
+    """
     if owned is None:
         return True
     return any(partition in of.get(topic.topic_id, ()) for topic in owned for partition in topic.partitions)
 
 
 def owns_only(owned: Iterable[OwnedTopic] | None, of: Owned) -> bool:
-    """Return whether all partitions that the member reports (in `owned`) are among the partitions `of`.
+    """Return whether every partition that a member reports as `owned` is also in `of`.
 
-    False if `owned` is None.
+    Return False if `owned` is None, which means that the member reported nothing.
     """
     if owned is None:
         return False

@@ -120,9 +120,9 @@ def target_record(group_id: str, member_id: str, assignment: Assignment) -> Coor
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """Build the record with the target assignment's epoch and creation time.
+    """Build the record that stores the target assignment's epoch and creation time.
 
-    A timestamp of 0 lets the next assignment skip the assignment interval.
+    If `timestamp_ms` is 0, the next assignment does not have to wait for the assignment interval.
     """
     return CoordinatorRecord(
         g.ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id),
@@ -133,7 +133,10 @@ def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> Coordin
 def pattern_record(
     group_id: str, pattern: str, topics: Iterable[str], version: int, timestamp_ms: int
 ) -> CoordinatorRecord:
-    """Build the record with the topics that match a regex at metadata offset `version`."""
+    """Build the record that stores which topics match a regex.
+
+    `version` is the metadata offset at which they were matched.
+    """
     return CoordinatorRecord(
         g.ConsumerGroupRegularExpressionKey(group_id=group_id, regular_expression=pattern),
         g.ConsumerGroupRegularExpressionValue(topics=sorted(topics), version=version, timestamp=timestamp_ms),

@@ -1,4 +1,4 @@
-"""A consumer group becomes a classic group when its last member with the consumer protocol is gone."""
+"""Converts a consumer group to a classic group when the last member that uses the consumer protocol is gone."""
 
 from __future__ import annotations
 
@@ -55,10 +55,10 @@ class Downgrade:
         joining: ConsumerMember | None = None,
         needs_rebalance: bool = True,
     ) -> None:
-        """Convert the consumer group to a classic group, leaving out the members in `without`.
+        """Convert the consumer group to a classic group that does not include the members in `without`.
 
-        If `joining` is given, `without` has exactly one member. `joining` replaces that member and inherits its target
-        assignment.
+        `joining` is a classic member that replaces a member of the group. If it is given, `without` must hold only the
+        replaced member, and `joining` inherits that member's target assignment.
         """
         gone = {member.member_id for member in without}
         targets = dict(group.targets)

@@ -24,7 +24,10 @@ class OwnedPartitions(NamedTuple):
 
 
 def _version(data: bytes) -> int:
-    """Read the version prefix, capped at the latest known version. Newer versions only append fields."""
+    """Return the version with which an embedded subscription or assignment begins.
+
+    A version above the latest known one is read as the latest. That is safe because newer versions only append fields.
+    """
     version = int.from_bytes(data[:2], "big", signed=True)
     if len(data) < 2 or version < 0:
         raise ProtocolError(f"the consumer protocol metadata has a missing or invalid version ({version})")

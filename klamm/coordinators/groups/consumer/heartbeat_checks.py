@@ -52,7 +52,10 @@ def check_size(group: ConsumerGroup, member_id: str, instance_id: str | None, si
 
 
 def check_epoch(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
-    """Raise FENCED_MEMBER_EPOCH if the request's epoch is wrong, unless the member merely missed a response."""
+    """Raise FENCED_MEMBER_EPOCH if the request's epoch is wrong.
+
+    The member's previous epoch is accepted if the member seems to have missed the response with its new epoch.
+    """
     if request.member_epoch != member.epoch:
         has_lost_response = owns_only(request.topic_partitions, member.assigned)
         member_checks.check_epoch("consumer", member, request.member_epoch, has_lost_response)

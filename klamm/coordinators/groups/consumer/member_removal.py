@@ -54,7 +54,8 @@ class MemberRemoval(MemberTimeouts[ConsumerGroup]):
     ) -> Iterable[Entry]:
         """Yield a tombstone for each regex in `patterns` that no member uses any more.
 
-        `after` holds the group's subscriptions after the membership change. The unused regexes are removed from it too.
+        `after` holds the group's subscriptions after the membership change. This method also removes the unused regexes
+        from `after`.
         """
         for pattern in dict.fromkeys(patterns):
             if pattern and pattern not in after.patterns:

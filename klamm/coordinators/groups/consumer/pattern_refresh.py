@@ -43,7 +43,7 @@ class PatternChange(Enum):
 
 
 class PatternRefresh:
-    """Keeps the resolved regexes of one shard's groups up to date."""
+    """Keeps track of which topics match the regexes of one shard's groups."""
 
     def __init__(
         self,
@@ -74,7 +74,10 @@ class PatternRefresh:
     def refresh(
         self, changes: Changes, context: RequestContext, group: ConsumerGroup, old: ConsumerMember, new: ConsumerMember
     ) -> None:
-        """Start resolving the group's regexes if one is new, topics were created, or the refresh interval is over."""
+        """Start matching the group's regexes against the topics if the last result may be outdated.
+
+        That is the case if a regex is new, if topics were created, or if the refresh interval has passed.
+        """
         subscriptions, group_id = group.subscriptions, group.group_id
         if not new.pattern and not subscriptions.patterns:
             return

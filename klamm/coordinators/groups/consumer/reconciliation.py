@@ -35,10 +35,12 @@ def reconciled(
 ) -> ConsumerMember:
     """Return the member's next state, or the unchanged member if it cannot make progress.
 
-    `topic_ids` are the member's subscribed topics, and `owned` are the partitions that it reports. `is_taken` tells
-    whether any member owns a partition. `has_new_topics` is true if this request changed the subscription.
+    - `topic_ids` are the topics that the member subscribes to.
+    - `owned` are the partitions that the member reports as owned.
+    - `is_taken` returns whether any member owns a partition.
+    - `has_new_topics` is true if this request changed the member's subscription.
 
-    Raises FENCED_MEMBER_EPOCH if a newer release wrote a member state that this one does not know.
+    Raises FENCED_MEMBER_EPOCH if the member's state is unknown because a newer release wrote it.
     """
     match member.state:
         case MemberState.STABLE if member.epoch == target.epoch:

@@ -20,17 +20,23 @@ class ResolvedPattern(NamedTuple):
 
 _NOTHING: Final[Counter[str]] = Counter()
 _UNRESOLVED: Final[dict[str, ResolvedPattern]] = {}
-"""Empty containers that are shared by all groups without a regex or a preferred assignor, to save memory.
+"""The empty `resolved` dict that all groups without a regex share, to save memory. It is never modified.
 
-Never modified.
+`_NOTHING` is shared in the same way by the groups without a regex or a preferred assignor.
 """
 
 
 class Subscriptions:
-    """A group's subscriptions. `names`, `patterns` and `assignors` count the members that use each value."""
+    """The subscriptions of a group's members.
+
+    `names`, `patterns` and `assignors` count how many members use each topic name, each regex and each assignor.
+    """
 
     def __init__(self, other: Subscriptions | None = None) -> None:
-        """Start empty, or copy `other` in order to preview changes that are not appended yet."""
+        """Create empty subscriptions, or a copy of `other`.
+
+        A copy is used to preview changes that are not in the log yet.
+        """
         self.member_count: int = 0 if other is None else other.member_count
         self.names: Counter[str] = Counter(None if other is None else other.names)
         self.patterns: Counter[str] = _NOTHING if other is None else _copy(other.patterns)
@@ -99,7 +105,9 @@ def _copy(counts: Counter[str]) -> Counter[str]:
 
 
 def _own(counts: Counter[str]) -> Counter[str]:
-    """Return a counter that is safe to modify: `counts` itself, unless it is the shared empty one."""
+    """Return a counter that is safe to modify: a new one if `counts` is the shared empty counter, and otherwise
+    `counts` itself.
+    """
     return Counter() if counts is _NOTHING else counts
 
 

@@ -31,7 +31,10 @@ class NewTargets(NamedTuple):
 def compute_targets(
     group: ConsumerGroup, member: ConsumerMember, subscriptions: Subscriptions, assignor: str, topics: GroupTopics
 ) -> NewTargets:
-    """Run the assignor for the whole group. `member` is new or updated, and `subscriptions` already include it."""
+    """Run the assignor for the whole group.
+
+    `member` is the member that has just joined or changed. `subscriptions` must already include its new subscription.
+    """
     replaced = group.static_member(member.instance_id)
     targets = dict(group.targets)
     members = dict(group.members)

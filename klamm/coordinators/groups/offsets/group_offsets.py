@@ -32,7 +32,8 @@ class OffsetReader(NamedTuple):
 class GroupOffsets(NamedTuple):
     """A snapshot of a group's offsets, or an error.
 
-    If the request requires stable offsets, `unstable` holds the partitions that have an offset in an open transaction.
+    If the request requires stable offsets, `unstable` holds the partitions for which an open transaction has written an
+    offset.
     """
 
     topics: TopicOffsets
@@ -63,7 +64,10 @@ def with_changes(topics: TopicOffsets, changes: Mapping[Key, CommittedOffset | N
 
 
 def fetched(request: FetchRequest, known: GroupOffsets) -> Work[FetchGroup]:
-    """Build one group's part of the OffsetFetch response. Null topics in the request mean all topics."""
+    """Build one group's part of the OffsetFetch response.
+
+    If the request's topic list is null, all topics are included.
+    """
     if known.error_code:
         return FetchGroup(group_id=request.group_id, topics=[], error_code=known.error_code)
     requested: Iterable[tuple[str, bytes, Iterable[int]]]

@@ -86,7 +86,9 @@ class OffsetCommands:
     def latest_offsets(
         self, reader: OffsetReader, topics: Iterable[str] | None, require_stable: bool
     ) -> Decision[GroupOffsets, Entry]:
-        """Return the latest offsets, including uncommitted writes. The response waits until those are committed.
+        """Return a group's latest offsets, including those that are not replicated yet.
+
+        The response waits until they are.
 
         If `topics` is None, all topics are included. Raises KafkaError if the group rejects the reader.
         """
@@ -110,7 +112,10 @@ class OffsetCommands:
     # OffsetDelete
 
     def delete(self, request: OffsetDeleteRequest) -> Decision[OffsetDeleteResponse, Entry]:
-        """Delete offsets of topics that no member reads. Raises KafkaError if the group refuses it."""
+        """Handle OffsetDelete. Only the offsets of topics that no member subscribes to are deleted.
+
+        Raises KafkaError if the group rejects the whole request.
+        """
         changes = Changes(is_atomic=False)
         group = self._groups.get(request.group_id)
         if group is None:

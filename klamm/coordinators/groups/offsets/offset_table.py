@@ -73,8 +73,9 @@ class OffsetTable:
     def end_transaction(self, producer_id: int, commit: bool, uncommitted: Uncommitted | None = None) -> None:
         """Apply a transaction marker: commit or drop the producer's pending offsets.
 
-        A pending offset replaces a committed one only if its record is later in the log, as in compaction.
-        `uncommitted` remembers the replaced offsets until the marker is committed.
+        A pending offset replaces a committed offset only if its record is later in the log, because compaction keeps
+        the later record too. The replaced offsets are saved in `uncommitted` until the high watermark has passed the
+        marker.
         """
         pending = self._pending.pop(producer_id, None)
         if pending is None or not commit:
@@ -134,7 +135,7 @@ class OffsetTable:
         return list(dict.fromkeys(topic for table in tables for topic in table.get(group, _NO_OFFSETS)))
 
     def partitions_of(self, group: str, topic: str, topic_ids: Set[bytes]) -> list[int]:
-        """Return the partitions of `topic` for which `group` has an offset that was stored with one of `topic_ids`.
+        """Return the partitions of `topic` for which `group` has an offset whose stored topic id is in `topic_ids`.
 
         Both committed and pending offsets count.
         """

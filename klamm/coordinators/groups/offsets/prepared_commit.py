@@ -1,6 +1,7 @@
-"""Builds an OffsetCommit's records and response ahead of the command, in steps if the request is large.
+"""Builds an OffsetCommit's records and response before the commit runs. A large request is prepared in several steps.
 
-The commit itself is atomic and so runs in a single step, which must stay short however many offsets there are.
+This is needed because the commit itself is atomic. It runs in a single step, which must not block the event loop for
+long, however many offsets there are.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ _INT64_MAX: Final = (1 << 63) - 1
 
 
 class PreparedCommit:
-    """The records of an OffsetCommit, and the `response` to send if the group accepts it.
+    """The records of an OffsetCommit, and the `response` to send if the group accepts the commit.
 
-    The request's topics must have their names set, and their ids if known.
+    The caller must have filled in the name of each topic in the request, and its id if that is known.
     """
 
     __slots__ = ("_bytes_max", "_now_ms", "_request", "records", "response")
@@ -86,7 +87,10 @@ class PreparedCommit:
 
 
 def _utf16_length(text: str) -> int:
-    """Return Java's `String.length()`, which is what offset.metadata.max.bytes actually limits."""
+    """Return the length of `text` as Java's `String.length()` counts it.
+
+    Despite its name, offset.metadata.max.bytes limits this length.
+    """
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 

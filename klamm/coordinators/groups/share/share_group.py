@@ -82,7 +82,10 @@ class ShareGroup(EpochGroup[ShareMember]):
     # Queries
 
     def counts_with(self, old: ShareMember | None, new: ShareMember | None) -> Counter[str]:
-        """Return `topic_counts` after a member change. `old` is None for a join, and `new` is None for a removal."""
+        """Return what `topic_counts` would be if member `old` were replaced by `new`.
+
+        `old` is None for a join, and `new` is None for a removal.
+        """
         old_topics = frozenset[str]() if old is None else old.topics
         new_topics = frozenset[str]() if new is None else new.topics
         if old_topics == new_topics:
@@ -118,8 +121,9 @@ class ShareGroup(EpochGroup[ShareMember]):
         raise self._no_offsets()
 
     def validate_fetch(self, member_id: str | None, epoch: int) -> None:
-        """Accept every OffsetFetch. Share groups have no offsets, so as in Kafka, they get the same response as an
-        unknown group.
+        """Accept every OffsetFetch.
+
+        A share group has no offsets, so the response is the same as for an unknown group, as in Kafka.
         """
 
     def validate_offset_delete(self) -> None:

@@ -42,8 +42,8 @@ log = logging.getLogger(__name__)
 class HeartbeatResult(NamedTuple):
     """The result of a share group heartbeat.
 
-    `uninitialized` holds the start offsets of the partitions that the share coordinator must initialize. `state_epoch`
-    is the state epoch for that request, which is the group epoch.
+    `uninitialized` holds the start offsets of the partitions that the share coordinator must be asked to initialize.
+    `state_epoch` is the state epoch to send in that initialization request. It equals the group epoch.
     """
 
     response: ShareGroupHeartbeatResponse
@@ -202,7 +202,10 @@ class ShareHeartbeat:
     def _place(
         self, changes: Changes, group: ShareGroup, member: ShareMember, epoch: int, times: GroupTimes
     ) -> ShareMember:
-        """Compute a new target assignment if one is due, and return the member with its target assigned."""
+        """Compute a new target assignment if one is due.
+
+        Return the member, updated so that its assignment equals its target.
+        """
         target_epoch, target, now_ms = group.target_epoch, group.targets.get(member.member_id), self._clock.time_ms()
         if group.may_assign(epoch, now_ms, times):
             target_epoch, targets = epoch, self._targets(group, member)
@@ -247,9 +250,10 @@ class ShareHeartbeat:
     ) -> Offsets:
         """Mark the subscribed partitions that have no share state as initializing, and return their start offsets.
 
-        The share coordinator is asked to initialize them once the record with this mark is committed. A topic that is
-        new to the group starts at -1, which means `share.auto.offset.reset`. Partitions added to a known topic start at
-        0, because all their records are newer than the subscription (KAFKA-20742).
+        The share coordinator is asked to initialize these partitions once the record with the mark is committed. If a
+        topic is new to the group, its start offsets are -1, which means that `share.auto.offset.reset` decides. If
+        partitions were added to a known topic, they start at 0, because all their records are newer than the
+        subscription (KAFKA-20742).
         """
         topics, group_id = self._topics.image.topics, group.group_id
         missing = uninitialized(topics, group.counts_with(before, after), self._known_partitions(group))

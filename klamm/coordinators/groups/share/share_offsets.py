@@ -49,7 +49,9 @@ class AlterOffsetsPlan(NamedTuple):
 
 
 class DeleteOffsetsPlan(NamedTuple):
-    """The `partitions` whose state the share coordinator must delete, and a response for the rejected topics."""
+    """The `partitions` whose state the share coordinator must delete, and a `response` that lists the topics that were
+    rejected.
+    """
 
     response: DeleteShareGroupOffsetsResponse
     partitions: ByTopic = NO_PARTITIONS
@@ -98,7 +100,7 @@ class ShareOffsets:
         return self._changed(group_id, lambda known: known.end_initializing(partitions))
 
     def refused(self, group_id: str, partitions: ByTopic) -> Decision[None, Entry]:
-        """Record that the share coordinator failed to initialize these partitions."""
+        """Record that the share coordinator has failed to initialize `partitions`."""
         return self._changed(group_id, lambda known: known.give_up_initializing(partitions))
 
     def _changed(self, group_id: str, change: Change) -> Decision[None, Entry]:
@@ -113,7 +115,10 @@ class ShareOffsets:
     # AlterShareGroupOffsets
 
     def alter(self, request: AlterShareGroupOffsetsRequest) -> Decision[AlterOffsetsPlan, Entry]:
-        """Validate an AlterShareGroupOffsets and mark its partitions as initializing. A missing group is created."""
+        """Validate an AlterShareGroupOffsets request and mark its partitions as initializing.
+
+        If the group does not exist, create it.
+        """
         group_id = request.group_id
         try:
             group = ShareGroup.named(self._groups, group_id) if group_id in self._groups else ShareGroup(group_id)
@@ -139,7 +144,10 @@ class ShareOffsets:
     # DeleteShareGroupOffsets
 
     def begin_deleting(self, request: DeleteShareGroupOffsetsRequest) -> Decision[DeleteOffsetsPlan, Entry]:
-        """Validate a DeleteShareGroupOffsets and mark its topics as deleting. A failed deletion can be retried."""
+        """Validate a DeleteShareGroupOffsets request and mark its topics as being deleted.
+
+        If the deletion fails, the client can send the request again.
+        """
         try:
             group = ShareGroup.named(self._groups, request.group_id)
             group.validate_delete()
@@ -187,9 +195,10 @@ class ShareOffsets:
     # Background deletions
 
     def of_deleted_topics(self, topic_ids: Set[bytes]) -> Iterator[CoordinatorRecord | None]:
-        """Yield records that remove deleted topics from each share group, or None for a group that needs no change.
+        """Yield a record for each share group that removes the deleted topics from the group, or None if the group
+        needs no change.
 
-        Each record is based on the state at the moment when it is yielded.
+        Each record is built from the group's state at the moment when the record is yielded.
         """
         for group_id in [name for name, group in self._groups.items() if isinstance(group, ShareGroup)]:
             group = self._groups.get(group_id)

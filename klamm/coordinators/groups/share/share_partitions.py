@@ -1,7 +1,7 @@
 """Tracks which of a share group's partitions have state at the share coordinator.
 
-A partition is only assigned once its state is initialized. The values are immutable, and each change is written as a
-record.
+A partition is assigned to members only once its state is initialized. `SharePartitions` is immutable: each change
+creates a new instance, which is written to the log as a record.
 """
 
 from __future__ import annotations
@@ -50,7 +50,10 @@ class SharePartitions(NamedTuple):
         return self._replace(deleting=self.deleting - frozenset(topic_ids))
 
     def forget(self, topic_ids: Set[bytes]) -> SharePartitions:
-        """Drop topics that were deleted from the cluster. The share coordinator removes their state by itself."""
+        """Drop topics that were deleted from the cluster.
+
+        No request is needed, because the share coordinator removes their state by itself.
+        """
         return SharePartitions(
             {topic_id: indexes for topic_id, indexes in self.initializing.items() if topic_id not in topic_ids},
             {topic_id: indexes for topic_id, indexes in self.initialized.items() if topic_id not in topic_ids},

@@ -82,9 +82,9 @@ def target_record(group_id: str, member_id: str, assignment: Assignment) -> Coor
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """Build the record with the target assignment's epoch and creation time.
+    """Build the record that stores the target assignment's epoch and creation time.
 
-    A timestamp of 0 lets the next assignment skip the assignment interval.
+    If `timestamp_ms` is 0, the next assignment does not have to wait for the assignment interval.
     """
     return CoordinatorRecord(
         s.ShareGroupTargetAssignmentMetadataKey(group_id=group_id),
@@ -93,7 +93,10 @@ def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> Coordin
 
 
 def partitions_record(group_id: str, partitions: SharePartitions, topics: TopicsImage) -> CoordinatorRecord:
-    """Build the record with the initialization status of the group's partitions, using current topic names."""
+    """Build the record that stores the initialization status of the group's partitions.
+
+    Topic names are looked up in `topics`.
+    """
 
     def name(topic_id: bytes) -> str:
         topic = topics.by_id.get(topic_id)
@@ -132,7 +135,10 @@ def member_tombstones(group_id: str, member_id: str) -> Iterator[CoordinatorReco
 
 
 def group_tombstones(group_id: str, member_ids: Iterable[str]) -> Iterator[CoordinatorRecord]:
-    """Yield the tombstones that delete a group. Kafka accepts the last three only in this order."""
+    """Yield the tombstones that delete a group and its members.
+
+    The last three tombstones must be in this order for Kafka to accept them.
+    """
     for member_id in member_ids:
         yield from member_tombstones(group_id, member_id)
     yield CoordinatorRecord(s.ShareGroupTargetAssignmentMetadataKey(group_id=group_id), None)

@@ -29,10 +29,10 @@ class TopologyProblem(NamedTuple):
 
 
 class ConfiguredTopology(NamedTuple):
-    """A topology matched against the cluster's topics.
+    """The result of matching a topology against the cluster's topics.
 
-    `task_counts` holds each subtopology's number of tasks. It is empty if source topics are missing or partition counts
-    do not fit.
+    `task_counts` holds each subtopology's number of tasks. It is empty if source topics are missing, or if the topics'
+    partition counts do not fit the topology.
     """
 
     task_counts: Mapping[str, int] = {}
@@ -177,9 +177,9 @@ class _Counts:
 
 
 def _copartitioned(part: Subtopology) -> Iterable[set[str]]:
-    """Yield the topic names of each copartition group.
+    """Yield the topic names of each of the subtopology's copartition groups.
 
-    The groups themselves store only indexes into the subtopology's topic lists.
+    The names must be looked up, because a copartition group stores only indexes into the subtopology's topic lists.
     """
     external, internal = part.source_topics, part.repartition_source_topics
     for group in part.copartition_groups:
@@ -194,7 +194,10 @@ def _copartitioned(part: Subtopology) -> Iterable[set[str]]:
 
 
 def _same(counts: Mapping[str, int], shown: Mapping[str, int]) -> int:
-    """Return the partition count that all topics in `counts` share. If they differ, raise an error listing `shown`."""
+    """Return the partition count that all topics in `counts` have in common.
+
+    If the counts differ, raise `_Unusable` with a message that lists the topics in `shown`.
+    """
     if len(set(counts.values())) > 1:
         text = ", ".join(f"{name}={count}" for name, count in shown.items())
         raise _Unusable(f"Following topics do not have the same number of partitions: [{{{text}}}]")

@@ -17,10 +17,10 @@ EndpointRow = StreamsGroupHeartbeatResponse.EndpointToPartitions
 def endpoint_rows(
     group: StreamsGroup, member: StreamsMember, topology: Topology, topics: TopicsImage
 ) -> list[EndpointRow]:
-    """Build the response's endpoint list, with one entry for each member that has an endpoint.
+    """Build the endpoint list of a heartbeat response, with one entry for each member that has an endpoint.
 
-    `member` is the new or updated sender of the heartbeat. It takes the place of a static member with the same instance
-    id.
+    `member` is the new or updated sender of the heartbeat. If the group has a static member with the same instance id,
+    `member` is listed instead of that member.
     """
     replaced = group.static_member(member.instance_id)
     others = [peer for peer in group.members.values() if peer.member_id != member.member_id and peer is not replaced]
@@ -36,7 +36,10 @@ def endpoint_rows(
 
 
 def _partitions(tasks: TaskSet, topology: Topology, topics: TopicsImage) -> Iterable[TopicPartition]:
-    """Yield the partitions that the tasks read. A topic may have fewer partitions than its subtopology has tasks."""
+    """Yield the partitions that the tasks read.
+
+    Partitions that do not exist are skipped, because a topic may have fewer partitions than its subtopology has tasks.
+    """
     for name, partitions in by_subtopology(tasks).items():
         part = topology.parts.get(name)
         for topic in sources(part) if part is not None else ():

@@ -51,7 +51,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         self.static_members: dict[str, str] = {}
         """Instance id -> member id."""
         self._holders: TaskHolders | None = None
-        """An index of task owners. Only built once the group has a second member."""
+        """An index of the processes that own each task. It is None until the group has a second member."""
         # The following is not persisted. A new coordinator rebuilds it from the next heartbeats.
         self.configured: ConfiguredTopology | None = None
         self.shutdown_member_id: str | None = None
@@ -123,7 +123,10 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
             _hold(self._holders, member)
 
     def request_shutdown(self, member_id: str) -> None:
-        """Record a shutdown request. Only the first requester is kept, as it is the one that hit the error."""
+        """Record that a member has asked for the application to shut down.
+
+        Only the first such member is recorded, because it is the one that hit the original error.
+        """
         if self.shutdown_member_id is None:
             self.shutdown_member_id = member_id
 

@@ -180,7 +180,11 @@ class StreamsHeartbeat:
         return StreamsResult(response, application.configured.missing)
 
     def _group(self, changes: Changes, request: StreamsGroupHeartbeatRequest) -> StreamsGroup:
-        """Return the request's group. A join may create it, or replace an empty classic group and keep its offsets."""
+        """Return the group that the request names.
+
+        If the member is joining, a missing group is created, and an empty classic group is replaced by a streams group
+        that keeps its offsets.
+        """
         group = self._groups.get(request.group_id)
         if request.member_epoch == JOINS:
             if group is None:
@@ -286,7 +290,10 @@ class StreamsHeartbeat:
 
 
 def _topology(changes: Changes, group: StreamsGroup, request: StreamsGroupHeartbeatRequest) -> Topology:
-    """Return the group's topology, which the first member sets. Members with an older topology epoch may still join."""
+    """Return the group's topology. If the group has none yet, the topology in the request is stored.
+
+    A member whose topology epoch is older than the group's may still join.
+    """
     requested = None if request.topology is None else requested_topology(request.topology)
     known = group.topology
     if known is None:

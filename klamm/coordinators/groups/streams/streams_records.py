@@ -25,8 +25,9 @@ class StreamsGroupMetadata(NamedTuple):
     """The group settings that were in effect for the last assignment, as (name, value) pairs."""
     stored_description_epoch: int = -1
     failed_description_epoch: int = -1
-    """The two epochs that Kafka stores for its topology description plugins (KIP-1331). klamm preserves them, but does
-    not use them.
+    """This field and `stored_description_epoch` belong to Kafka's topology description plugins (KIP-1331).
+
+    klamm preserves both epochs, but does not use them.
     """
 
 
@@ -163,9 +164,9 @@ def _target(tasks: TaskSet) -> list[s.TaskIds]:
 
 
 def target_epoch_record(group_id: str, epoch: int, timestamp_ms: int) -> CoordinatorRecord:
-    """Build the record with the target assignment's epoch and creation time.
+    """Build the record that stores the target assignment's epoch and creation time.
 
-    A timestamp of 0 lets the next assignment skip the assignment interval.
+    If `timestamp_ms` is 0, the next assignment does not have to wait for the assignment interval.
     """
     return CoordinatorRecord(
         s.StreamsGroupTargetAssignmentMetadataKey(group_id=group_id),

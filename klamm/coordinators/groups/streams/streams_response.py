@@ -54,7 +54,10 @@ def left(request: StreamsGroupHeartbeatRequest) -> StreamsResult:
 def heartbeat_response(
     member: StreamsMember, has_new_tasks: bool, status: list[Status], interval_ms: int, values: StreamsValues
 ) -> StreamsGroupHeartbeatResponse:
-    """Build a heartbeat response without endpoint information. Tasks are included only if `has_new_tasks`."""
+    """Build a heartbeat response without endpoint information.
+
+    The member's tasks are included only if `has_new_tasks` is true.
+    """
     tasks = member.assigned
     return StreamsGroupHeartbeatResponse(
         error_code=errors.NONE,
@@ -82,9 +85,9 @@ def statuses(
     delay: str,
     required_tags: Sequence[str],
 ) -> list[Status]:
-    """Return the statuses that tell a member why the application cannot run, or soon will not.
+    """Return the statuses that tell a member why the application cannot run, or why it is about to stop.
 
-    `delay` names the setting that is delaying the assignment, if any.
+    `delay` names the setting that is delaying the assignment, if there is one.
     """
     problems: list[tuple[int, str]] = []
     if group.topology is not None and member.topology_epoch < group.topology.epoch:

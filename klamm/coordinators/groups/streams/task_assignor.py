@@ -1,8 +1,8 @@
 """Assigns the tasks of a streams group, with the same results as Kafka's `sticky` assignor.
 
-A task stays with its current member, or goes to a member that has its state, as long as that member is below its quota.
-The remaining tasks go to the least loaded processes. As in Kafka 4.4, tasks are not warmed up before they move, and
-client tags are ignored.
+A task stays with its current member, or goes to a member that already has the task's state, as long as that member is
+below its quota. The remaining tasks go to the least loaded processes. As in Kafka 4.4, tasks are not warmed up before
+they move, and client tags are ignored.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ def assign_tasks(group: TaskGroup) -> dict[str, Tasks]:
 
 
 class _Quota:
-    """The number of tasks that a member may get.
+    """The maximum number of tasks that a member may get.
 
-    Whenever a member reaches it, the quota is recomputed from the remaining tasks and members.
+    Whenever a member reaches this quota, the quota for the remaining members is recomputed from the remaining tasks.
     """
 
     def __init__(self, tasks: int, members: int) -> None:
@@ -159,10 +159,10 @@ class _Assignment:
         self._share.has(count)
 
     def _least_loaded(self, member_ids: Iterable[str], standby: Task | None = None) -> str | None:
-        """Return the least loaded of `member_ids`. If `standby` is given, skip members whose process already has that
-        task.
+        """Return the least loaded member among `member_ids`.
 
-        A member replaces the best candidate so far only if both its own load and its process's load are lower.
+        If a `standby` task is given, skip the members whose process already has that task. A member counts as less
+        loaded than the best one so far only if both its own load and its process's load are lower.
         """
         best, lowest = None, (0.0, 0)
         for member_id in member_ids:
@@ -224,7 +224,10 @@ class _Assignment:
 
 
 def _with_state(members: Mapping[str, TaskMember]) -> dict[Task, Sequence[str]]:
-    """Map each task to the members that have some of its state: standbys first, then those that only report offsets."""
+    """Map each task to the members that have some of the task's state.
+
+    Members that have the task as a standby come first. Members that only report changelog offsets for it follow.
+    """
     candidates: dict[Task, list[tuple[bool, int, str]]] = {}
     for member_id, member in members.items():
         standbys = member.assigned.standby | member.assigned.warmup

@@ -1,6 +1,7 @@
-"""Moves a member towards its target assignment: it first revokes tasks, then takes those that are free.
+"""Moves a member towards its target assignment: the member first revokes tasks, and then takes the tasks that are free.
 
-A task that only changes its role stays with its member, so that its state need not be restored.
+If only the role of a task changes (active, standby or warm-up), the task stays with its member, so that its state does
+not have to be restored.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ class TargetTasks(NamedTuple):
 def reconciled(member: StreamsMember, target: TargetTasks, owned: Tasks | None, holders: TaskHolders) -> StreamsMember:
     """Return the member's next state, or the unchanged member if it cannot make progress.
 
-    `owned` are the tasks that the member reports. Raises FENCED_MEMBER_EPOCH if a newer release wrote a member state
-    that this one does not know.
+    `owned` are the tasks that the member reports as owned. Raises FENCED_MEMBER_EPOCH if the member's state is unknown
+    because a newer release wrote it.
     """
     epoch = member.epoch
     match member.state:
@@ -83,7 +84,8 @@ def _free(member: StreamsMember, wanted: Tasks, holders: TaskHolders) -> Tasks:
 def _is_free(member: StreamsMember, role: int, task: Task, holders: TaskHolders) -> bool:
     """Return whether the member can take `task` in `role`.
 
-    An active task has a single owner. A process holds each task only once, but a member may change its own task's role.
+    A task can be active in only one member, and a process can hold a task in only one role. However, a member that
+    already holds the task may change the task's role.
     """
     if role == ACTIVE and holders.of(ACTIVE, task):
         return False

@@ -25,7 +25,7 @@ class Tasks(NamedTuple):
         return not any(self)
 
     def shares(self, other: Tasks) -> bool:
-        """Return whether this and `other` have a task in common in the same role."""
+        """Return whether `self` and `other` contain the same task in the same role."""
         return any(own & theirs for own, theirs in zip(self, other, strict=True))
 
     def has_all(self, other: Tasks) -> bool:
@@ -38,7 +38,7 @@ ACTIVE, STANDBY, WARMUP = range(3)
 
 
 class TaskHolders:
-    """An index of the processes that own each task, including those still revoking it."""
+    """An index of the processes that own each task. A process that is still revoking a task counts as an owner."""
 
     __slots__ = ("_processes",)
 
@@ -78,7 +78,7 @@ def task_set(rows: Iterable[TaskRow]) -> TaskSet:
 
 
 def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
-    """Group tasks by subtopology, with sorted ids and partitions."""
+    """Return the tasks as a dict from subtopology id to partitions. Both the ids and the partitions are sorted."""
     grouped: dict[str, list[int]] = {}
     for name, partition in sorted(tasks):
         grouped.setdefault(name, []).append(partition)

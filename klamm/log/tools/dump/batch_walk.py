@@ -1,8 +1,9 @@
 """Iterates over the batches of a file, valid or not, for all log tools.
 
-It reads one window at a time and holds one batch, so memory use does not grow with the file. Damage never raises: each
-batch carries the result of its CRC check, and a walk that cannot continue ends with the position and the reason. The
-limits are those of Kafka's reader, so both stop at the same byte.
+The file is read in chunks and only one batch is held at a time, so memory use does not grow with the file. Damage never
+raises an exception. Instead, each batch comes with the result of its CRC check, and if the iteration cannot continue,
+its last item gives the position and the reason. The limits on batch sizes are those of Kafka's reader, so that both
+readers stop at the same byte.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 _INT32: Final = struct.Struct(">i")
 _WINDOW_BYTES: Final = 1 << 20
 _FRAME_BYTES: Final = MAGIC_AT + 1
-"""The bytes that Kafka's reader requires before it reads a batch's size."""
+"""The number of bytes of a batch that must be present before Kafka's reader reads the batch's size."""
 SIZE_MIN: Final = 14
 """The smallest value of the size field that Kafka's reader accepts."""
 
@@ -137,9 +138,10 @@ def records_of(batch: Batch) -> Iterator[Record]:
 
 
 def find_batch(file: File, position: int, end: int, offset_min: int, offset_max: int) -> int | None:
-    """Search byte by byte for the next valid format 2 batch with a base offset in the range, and return its position.
+    """Search byte by byte for the next valid format 2 batch whose base offset is between `offset_min` and `offset_max`.
 
-    This resumes a walk after damage. A false match is practically impossible, as both the CRC and the offset must fit.
+    Return the batch's position, or None. This is used to continue reading after damaged bytes. A false match is
+    practically impossible, because both the CRC and the offset must fit.
     """
     while position + HEADER_SIZE <= end:
         window = file.pread(min(_WINDOW_BYTES, end - position), position)

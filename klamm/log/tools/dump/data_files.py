@@ -1,6 +1,7 @@
 """Classifies the files of a data directory by name alone, as Kafka does.
 
-Files with a temporary suffix keep their kind: `.deleted` (a delayed deletion), `.cleaned` and `.swap` (compaction).
+A temporary suffix does not change a file's kind. These suffixes are `.deleted` (a delayed deletion), and `.cleaned` and
+`.swap` (compaction).
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class DataFile(NamedTuple):
     offset: int = -1
     epoch: int = -1
     pending: str | None = None
-    """The suffix of a file that is to be deleted or swapped in."""
+    """The temporary suffix of a file that is waiting to be deleted or swapped in, or None."""
     topic: str | None = None
     """The topic in the directory's name."""
 
@@ -113,7 +114,10 @@ def data_file(path: str) -> DataFile | None:
 
 
 def find_files(disk: Disk, path: str) -> list[DataFile]:
-    """List the data files in a directory and its partition directories, each sorted by offset. Raises OSError."""
+    """List the data files in a directory and in its partition directories.
+
+    The files of each directory are sorted by offset. Raises OSError.
+    """
     files: list[DataFile] = []
     directories: list[str] = []
     for name in disk.list_directory(path):

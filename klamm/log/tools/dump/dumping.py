@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 def dump(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
-    """Yield a `file` fact, followed by the facts of the file's content as it is read. Raises OSError."""
+    """Yield the facts (JSON objects) for one file: first a `file` fact, and then the facts for its content.
+
+    Raises OSError.
+    """
     start: Fact = {"fact": "file", "file": file.path, "kind": file.kind, "size": disk.size(file.path)}
     if file.pending is not None:
         start["pending"] = file.pending

@@ -1,8 +1,8 @@
-"""Defines the facts that a dump consists of, one JSON object each, and the dump options.
+"""Defines the dump options, and the "facts" that a dump consists of. Each fact is one JSON object.
 
 Every fact has the keys `fact` (its kind) and `file` (the path). docs/guides/log-tools.md lists the fields of every
-kind. Values, order and names are those of kafka-dump-log, with names in snake_case. Damage is reported as facts too
-(`DAMAGE`).
+kind. The values, their order and their names are those of kafka-dump-log, except that the names are in snake_case.
+Damage is reported as facts too (see `DAMAGE`).
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ class DumpOptions:
     """What to dump. The names are those of kafka-dump-log's options."""
 
     decoder: str | None = None
-    """The record decoder's name. With None, an internal topic's decoder is chosen by the topic name."""
+    """The name of the record decoder.
+
+    If it is None and the topic is an internal one, the decoder is chosen by the topic name.
+    """
     is_decoder_guessed: bool = True
     deep_iteration: bool = False
     print_data_log: bool = False
@@ -58,9 +61,9 @@ def is_damage(fact: Fact) -> bool:
 
 
 def is_odd_control(fact: Fact) -> bool:
-    """Return whether a fact is an unreadable control record.
+    """Return whether a fact describes an unreadable control record.
 
-    That counts as damage, unlike an unreadable data record.
+    An unreadable control record counts as damage to the file, whereas an unreadable data record does not.
     """
     return fact["fact"] == "record" and "error" in fact and "key" not in fact
 

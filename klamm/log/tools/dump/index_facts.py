@@ -1,7 +1,7 @@
 """Dumps a segment's indexes, and checks each entry against the log.
 
-The index of a running or killed Kafka broker ends with preallocated zeros, which are not entries. The sanity check is
-the one that Kafka runs at startup.
+The index of a running or killed Kafka broker ends with preallocated zeros, which are not entries. The optional sanity
+check is the same check that Kafka runs on an index at startup.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ The int16 version is split into two bytes, because Kafka reads only the first.
 def index_facts(disk: Disk, file: DataFile, options: DumpOptions) -> Facts:
     """Yield the facts of an offset index or time index: its entries, their errors, and any `damage`.
 
-    An index without entries yields an `empty` fact. With `options.index_sanity_check`, a `sanity` fact replaces the
-    entries.
+    An index without entries yields an `empty` fact. If `options.index_sanity_check` is set, a `sanity` fact is yielded
+    instead of the entries.
     """
     data = disk.read(file.path)
     if options.progress is not None:
@@ -93,7 +93,11 @@ def sanity_error(data: bytes, entry: struct.Struct, file: DataFile) -> str | Non
 
 
 def index_rows(data: bytes, entry: struct.Struct, offset_at: int) -> Iterator[tuple[int, int]]:
-    """Yield the entries before the trailing zeros. Only the first entry can have the relative offset 0."""
+    """Yield an index's entries, without the preallocated zeros at its end.
+
+    The zeros begin at the first entry with the relative offset 0, other than the very first entry, which may really
+    have that offset.
+    """
     for number, row in enumerate(entry.iter_unpack(data[: len(data) // entry.size * entry.size])):
         if number and row[offset_at] == 0:
             return
@@ -158,7 +162,10 @@ def _offset_index(disk: Disk, file: DataFile) -> list[tuple[int, int]]:
 
 
 class _Finder:
-    """Finds the first batch that ends at or after an offset, with the offset index and a short scan."""
+    """Finds the first batch that ends at or after an offset.
+
+    It looks the offset up in the offset index, and then scans a few batches.
+    """
 
     def __init__(self, log: File, index: list[tuple[int, int]]) -> None:
         self._log = log

@@ -1,7 +1,8 @@
 """Reports and executes the actions of a repair, and quarantines damaged bytes.
 
-Nothing that could be data is deleted. Such bytes are moved to a file next to the original, whose name has their
-position and ends with `.quarantine`. Kafka and klamm ignore these files, and delete them with their partition.
+Nothing that could be data is deleted. Instead, such bytes are moved to a quarantine file next to the original file. The
+quarantine file's name includes the bytes' position and ends with `.quarantine`. Kafka and klamm ignore these files, and
+delete them only when the partition is deleted.
 """
 
 from __future__ import annotations

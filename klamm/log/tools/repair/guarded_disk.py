@@ -1,6 +1,7 @@
 """A disk that quarantines all segment data before recovery truncates or removes it.
 
-The repair quarantines known damage itself. This disk covers anything else that recovery may find.
+The repair quarantines the damage that it knows of before it runs recovery. This disk is a safety net in case recovery
+finds more damage.
 """
 
 from __future__ import annotations

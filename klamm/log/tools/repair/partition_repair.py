@@ -55,7 +55,7 @@ class PartitionPlan:
     is_drop_wanted: bool = False
     """Whether to drop only the damaged bytes, which leaves a gap in the offsets.
 
-    Otherwise the log is truncated at the first damage.
+    If False, the log is truncated at the first damage instead.
     """
 
 
@@ -96,7 +96,7 @@ def repair_partition(actions: Actions, plan: PartitionPlan, clock: Clock, entrop
 def _repair_epochs(actions: Actions, wrong: list[WrongEpoch]) -> None:
     """Overwrite each wrong leader epoch with the epoch of the neighbouring batches.
 
-    Nothing is quarantined, because the report includes the old epoch.
+    The old bytes need not be quarantined, because the repair's report includes the old epoch.
     """
     for batch in wrong:
         message = f"leader epoch {batch.neighbours_epoch} instead of {batch.epoch} in the batch at {batch.position}"
@@ -201,8 +201,8 @@ def _recover(actions: Actions, plan: PartitionPlan, clock: Clock, entropy: Entro
 def _finish_empty(disk: Disk, log: PartitionLog) -> None:
     """Remove the outdated indexes and leader epochs of empty segments, because closing the log does not rewrite them.
 
-    The offset and time indexes are left as empty files. If an index is missing, Kafka forgets the log's producers, even
-    after a clean shutdown.
+    The offset and time indexes are emptied instead of removed. If one of them were missing, Kafka would forget the
+    log's producers, even after a clean shutdown.
     """
     for segment in log.segments:
         if not segment.size:

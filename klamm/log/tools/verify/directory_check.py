@@ -28,7 +28,10 @@ _SET_ASIDE: Final = {
 
 @dataclass
 class DirectoryChecked:
-    """The result of checking a data directory. `checkpoints` is by file name, `partitions` by directory name."""
+    """The result of checking a data directory.
+
+    The keys of `checkpoints` are file names, and the keys of `partitions` are directory names.
+    """
 
     path: str
     is_clean: bool = False
@@ -41,7 +44,7 @@ class DirectoryChecked:
     """The checkpoint entries that are out of range, with their corrected offsets."""
     partitions: dict[str, PartitionChecked] = field(default_factory=dict)
     futures: set[TopicPartition] = field(default_factory=set)
-    """The partitions with a future log here, which also appear in the checkpoints."""
+    """The partitions that have a future log in this directory. The checkpoint files list these partitions too."""
 
 
 def is_data_directory(disk: Disk, path: str) -> bool:
@@ -58,7 +61,7 @@ def check_directory(
     is_deep: bool = False,
     progress: Callable[[int], None] | None = None,
 ) -> DirectoryChecked:
-    """Check a whole data directory, without the content of the metadata log. Raises OSError."""
+    """Check a whole data directory, except for the content of the metadata log. Raises OSError."""
     checked = DirectoryChecked(path, is_running=is_running)
     checked.is_clean = disk.exists(f"{path}/{CLEAN_SHUTDOWN}")
     if is_running:
@@ -102,7 +105,8 @@ def check_directory(
 def _check_in_use(disk: Disk, path: str, settings: PartitionSettings, report: Report) -> PartitionChecked | None:
     """Check a partition that a broker is writing. Return None if the partition was deleted.
 
-    The check is repeated, and only findings that persist are reported, which tells damage from writes in progress.
+    A write in progress can look like damage. The check is therefore repeated, and only the findings that persist are
+    reported.
     """
     before: set[tuple[str, str, int | None]] | None = None
     findings: list[Finding] = []

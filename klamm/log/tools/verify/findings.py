@@ -1,4 +1,4 @@
-"""The findings of `klamm log verify`, each with what a broker does about it at startup."""
+"""The findings of `klamm log verify`. Each finding also says how a broker handles the problem at startup."""
 
 from __future__ import annotations
 
@@ -17,7 +17,12 @@ SEVERITIES: Final = (ERROR, WARNING, INFO)
 
 
 class Finding(NamedTuple):
-    """One finding. `code` is stable, for programs; `message` and `recovery` are for users. Offsets may be None."""
+    """One finding of a check.
+
+    `code` is a stable identifier for programs, whereas `message` and `recovery` are texts for users.
+
+    The offset and position are None if they do not apply.
+    """
 
     severity: str
     code: str
@@ -37,7 +42,10 @@ Report = Callable[[Finding], None]
 
 
 class WrongEpoch(NamedTuple):
-    """A batch whose leader epoch contradicts the epochs of the batches around it. The CRC does not cover that field."""
+    """A batch whose leader epoch contradicts the epochs of the batches around it.
+
+    The CRC check cannot detect this, because the CRC does not cover the leader epoch.
+    """
 
     path: str
     position: int

@@ -1,4 +1,7 @@
-"""Checks a segment's indexes against its batches, which `check_segment` passes in during its single pass."""
+"""Checks a segment's indexes against its batches.
+
+`check_segment` reads the segment once, and passes each batch to these checks.
+"""
 
 from __future__ import annotations
 
@@ -51,15 +54,20 @@ class IndexCheck:
     def wrong(
         self, code: str, message: str, *, offset: int | None = None, recovery: str = _TRUSTED, severity: str = ERROR
     ) -> None:
-        """Report a wrong entry. Beyond the first few, `finish` reports only their number."""
+        """Report a wrong entry.
+
+        Only the first few wrong entries are reported individually, and `finish` reports how many more there are.
+        """
         self.is_wrong = True
         self._wrong += 1
         if self._wrong <= _SHOWN_MAX:
             self._report(Finding(severity, code, self.path, message, recovery, offset))
 
     def finish(self, is_pending: bool, is_clean: bool, segment_size: int) -> None:
-        """Finish the check at the end of the segment: report entries beyond that end, a missing index, and the number
-        of wrong entries not shown.
+        """Finish the check at the end of the segment.
+
+        This reports entries that point beyond the segment's end, a missing index file, and the number of wrong entries
+        that were not reported individually.
         """
         while self._next is not None:
             self.wrong("index_beyond_log", "an entry points beyond the end of the segment", offset=self._next_offset())

@@ -27,7 +27,9 @@ _EPOCHS_REBUILT: Final = "Kafka takes the log directory offline; klamm rebuilds 
 
 @dataclass(frozen=True)
 class PartitionSettings:
-    """What the check of a partition takes from its options and from the log directory's checkpoint files."""
+    """The inputs of a partition's check, which come from the command's options and from the log directory's checkpoint
+    files.
+    """
 
     is_clean: bool = False
     """Whether the last shutdown was clean."""
@@ -73,8 +75,9 @@ class PartitionCheck:
         self._batch_end = 0
         """The next offset after the last batch. After compaction, the next segment can begin at a higher one."""
         self._raised: tuple[str, int, int] | None = None
-        """(path, position, previous epoch) of the last batch, if its leader epoch is higher than that of the batch
-        before it. Otherwise None.
+        """Set if the last batch has a higher leader epoch than the batch before it, and otherwise None.
+
+        It holds the last batch's path and position, and the epoch of the batch before it.
         """
         self._next_offset = 0
 
@@ -185,7 +188,10 @@ class PartitionCheck:
             self._raised = None
 
     def _epoch_between(self, offset: int, low: int, high: int) -> int:
-        """Return the epoch at `offset` according to the checkpoint if it is within [low, high], or else `low`."""
+        """Return the epoch that the leader epoch checkpoint gives for `offset`.
+
+        If that epoch is not within [low, high], return `low`.
+        """
         path = f"{self._directory}/{epoch_checkpoint.FILE}"
         try:
             known = LeaderEpochs.decode(self._disk.read(path), path).epoch_for(offset)

@@ -28,7 +28,10 @@ _TRUSTED: Final = (
 
 
 class ProducerCheck:
-    """Replays one log, whose segments and batches are passed in order. The files in `wrong` must be rebuilt."""
+    """Checks one log's producer snapshots and transaction indexes by replaying the log.
+
+    The caller passes in the segments and batches in order. Afterwards, `wrong` holds the files that must be rebuilt.
+    """
 
     def __init__(self, disk: Disk, directory: str, names: list[str], start_offset: int, report: Report) -> None:
         self._disk = disk
@@ -37,7 +40,9 @@ class ProducerCheck:
         self._state = ProducerState()
         self._next_offset = start_offset
         self._is_complete = start_offset == 0
-        """Whether the replay has all records that the log ever had: from offset 0, without a gap."""
+        """Whether the replay covers all records that the log ever had, which means that it starts at offset 0 and has
+        no gaps.
+        """
         self._aborted: list[AbortedTxn] = []
         self._markers: set[tuple[int, int]] = set()
         self.wrong: list[str] = []
@@ -62,7 +67,7 @@ class ProducerCheck:
             self._aborted.append(aborted_of(self._state, completed))
 
     def on_segment_end(self, base_offset: int) -> None:
-        """Compare the segment's aborted transactions with its markers."""
+        """Compare the segment's transaction index with the abort markers that the replay has found in the segment."""
         path = f"{self._directory}/{file_stem(base_offset)}{TXN_INDEX_SUFFIX}"
         expected, self._aborted = self._aborted, []
         markers, self._markers = self._markers, set()

@@ -33,7 +33,7 @@ class SegmentInfo(NamedTuple):
     directory: str
     base_offset: int
     next_base_offset: int
-    """Where the next segment begins; OFFSET_MAX for the last one."""
+    """The base offset of the next segment, or OFFSET_MAX if this is the last segment."""
     is_reread: bool
     """Whether the next startup will recover this segment.
 
@@ -50,9 +50,10 @@ class SegmentInfo(NamedTuple):
 
     @property
     def is_index_pending(self) -> bool:
-        """Whether the segment's indexes may legitimately be unwritten, as they are for a moment after a roll.
+        """Whether it is normal for the segment's indexes to be incomplete, for example for a moment after a roll.
 
-        Since 4.4, Kafka does not complete the metadata log's indexes at shutdown.
+        It is also normal for the active segment of the metadata log, because since 4.4, Kafka does not complete that
+        segment's indexes at shutdown.
         """
         if self.is_active and self.directory.rpartition("/")[2].startswith(METADATA_TOPIC):
             return True
@@ -63,7 +64,9 @@ class SegmentInfo(NamedTuple):
 
 
 class SegmentChecked(NamedTuple):
-    """The result of the pass: the next offset after the last batch, the damage, and whether the indexes are wrong."""
+    """The result of checking a segment: the offset after its last batch, its damaged ranges, and whether its indexes
+    are wrong.
+    """
 
     next_offset: int
     damages: list[Damage]
@@ -144,7 +147,8 @@ def _odd_offset(file: File, step: BatchAt | Unreadable, segment: SegmentInfo, ex
     """Detect a corrupt base offset: the batch's offset skips ahead, but the next batch continues from the offset before
     that gap.
 
-    No checksum covers the base offset. Trusting a corrupt one would make all later batches look out of order.
+    This check is needed because no checksum covers the base offset. Trusting a corrupt base offset would make all later
+    batches look out of order.
     """
     if not isinstance(step, BatchAt) or step.batch.base_offset == expected:
         return None
