@@ -39,7 +39,7 @@ directory. In Python, numbers can also be given as strings. The options for the 
 
 def _service(name: str, what: str) -> str:
     return (
-        f"Runs {what}. Pass a port, or 0 for a free port. Without a port (`true`), `klamm start` uses "
+        f"Runs {what}. Pass a port, or 0 for a free port. If you give no port or pass `true`, `klamm start` uses "
         f"{SERVICE_PORTS[name]} and a test cluster uses a free port."
     )
 
@@ -81,8 +81,8 @@ _DESCRIPTIONS: Final = {
         "faults": "[Fault rules](fault-rules.md) that apply from startup, such as "
         '`["api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS"]`.',
         "control": "Opens a [control port](http-services.md#control-port) for other processes. Pass a port or "
-        f'`"host:port"`. Without a port (`true`), `klamm start` uses {CONTROL_PORT} and a test cluster uses a free '
-        "port.",
+        f'`"host:port"`. If you give no port or pass `true`, `klamm start` uses {CONTROL_PORT} and a test cluster '
+        "uses a free port.",
     },
     "Security": {
         "secure": "[Secures the cluster](../guides/security.md#a-secured-broker-for-tests). The value is a "

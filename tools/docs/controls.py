@@ -14,7 +14,7 @@ from klamm.engine.controlled_cluster import UNSUPPORTED
 from tools.docs.markdown import document, paragraph, table
 
 _INTRODUCTION: Final = """\
-A control changes a running cluster, inspects it, or waits for it. Each control returns when its effect holds on all
+A control changes a running cluster, inspects it, or waits for it. A control returns once it has taken effect on all
 running nodes. For an introduction, see [Waiting and inspecting](../guides/controls.md).
 
 | From | Call |

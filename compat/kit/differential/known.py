@@ -243,10 +243,10 @@ KNOWN: Sequence[Known] = (
     Known(
         14,
         "ListOffsets by time, when the records of that time are deleted",
-        "Kafka searches only the first segment whose highest timestamp is high enough. That segment's matching "
-        "records may all have been deleted or compacted away. Kafka then returns no offset, and a consumer that seeks "
-        "to that time starts at the end of the log. klamm continues with the next segment and returns the first "
-        "existing record.",
+        "Kafka searches only the first segment whose highest timestamp is at or after the requested time. That "
+        "segment's matching records may all have been deleted or compacted away. Kafka then returns no offset, and a "
+        "consumer that seeks to that time starts at the end of the log. klamm continues with the next segment and "
+        "returns the first existing record.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
@@ -254,8 +254,8 @@ KNOWN: Sequence[Known] = (
         16,
         "AlterClientQuotas with an unresolvable host name",
         "When you set an IP quota for a host name, Kafka's controller resolves the name and rejects it if the lookup "
-        "fails. klamm's controller never makes network requests to decide on a change, so it accepts any well-formed "
-        "host name.",
+        "fails. klamm's controller makes no network requests while it validates a change, so it accepts any "
+        "well-formed host name.",
         at(
             "client_quotas.hosts_that_nobody_knows",
             "a host",
@@ -291,9 +291,10 @@ KNOWN: Sequence[Known] = (
         19,
         "BrokerRegistration with the id of the only broker",
         "If klamm's only broker shares a process with the only controller, the broker has no session. It needs none, "
-        "because it cannot become unreachable on its own, and this lets it register again immediately after a crash. "
-        "If a second broker registers with the same id, Kafka returns DUPLICATE_BROKER_REGISTRATION. klamm skips that "
-        "check and returns the registration's other errors.",
+        "because it cannot fail while the controller keeps running. Having no session also lets the broker register "
+        "again immediately after a crash. If a second broker registers with the same id, Kafka returns "
+        "DUPLICATE_BROKER_REGISTRATION. klamm skips that check, and returns the next error that it finds in the "
+        "registration.",
         at("controllers.register_brokers", "the id of a broker that lives", (".errorCode", "119", "101")),
         hides=_BOTH_FAIL,
     ),
@@ -346,8 +347,9 @@ KNOWN: Sequence[Known] = (
     Known(
         22,
         "DescribeTopicPartitions with a cursor far beyond the last partition",
-        "Kafka keeps counting from the cursor. Near the largest int32, the next cursor overflows to a negative "
-        "number, which Kafka itself then rejects. klamm continues with the next topic.",
+        "Kafka computes the next cursor by counting on from the given partition index. If that index is near the "
+        "largest int32, the next cursor overflows to a negative number, which Kafka itself then rejects. klamm "
+        "continues with the next topic.",
         at(
             "random_requests.DescribeTopicPartitions",
             "*'partitionIndex': 2147483647*",
@@ -360,8 +362,8 @@ KNOWN: Sequence[Known] = (
         "The advertised address of a listener on all interfaces",
         "If the listener has no entry in advertised.listeners, Kafka advertises the machine's host name, which many "
         "clients cannot resolve. If only other listeners have entries, Kafka advertises no address at all. klamm "
-        "gives each client the address that the client connected to. The comparison does not show this, because both "
-        "servers listen on 127.0.0.1 there.",
+        "gives each client the address that the client connected to. The compatibility kit does not show this "
+        "difference, because it runs both servers on 127.0.0.1.",
         test="tests/server/network/test_auto_advertise.py",
         hides="Not in a client program. It can hide that a configuration meant for Kafka lacks "
         "`advertised.listeners`. With that setting, both servers advertise the same addresses.",
@@ -420,7 +422,8 @@ KNOWN: Sequence[Known] = (
         35,
         "Streams groups: a response with tasks is lost",
         "Kafka sends a member its new tasks only once. If that response is lost, nobody processes the tasks until the "
-        "next assignment. klamm resends the tasks whenever a member's heartbeat reports different ones.",
+        "next assignment. klamm resends the tasks whenever a member's heartbeat reports tasks that differ from its "
+        "assignment.",
         test="tests/coordinators/streams/test_streams_groups.py",
         is_lenient=True,
     ),
@@ -462,7 +465,8 @@ KNOWN: Sequence[Known] = (
     Known(
         39,
         "ListPartitionReassignments without permission",
-        "Along with the error, Kafka lists the requested partitions without replicas. klamm lists nothing.",
+        "Along with the error, Kafka lists the requested partitions, each with an empty list of replicas. klamm lists "
+        "no partitions.",
         at(
             "rights.*",
             "*",
@@ -496,7 +500,8 @@ KNOWN: Sequence[Known] = (
         42,
         "Very large regular expressions",
         "klamm limits a regular expression to 200 nested groups, and to 100,000 elements after expanding its "
-        "repetitions. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka is limited only by its memory and stack.",
+        "repetitions. Larger expressions get INVALID_REGULAR_EXPRESSION. Kafka is limited only by its memory and "
+        "stack.",
         test="tests/patterns/test_patterns.py",
         hides="No: klamm is stricter than Kafka here.",
     ),
@@ -504,8 +509,8 @@ KNOWN: Sequence[Known] = (
         43,
         "Dead letters of a large compressed batch",
         "A compressed batch may exceed the dead-letter topic's size limit once it is decompressed. Kafka then copies "
-        "none of the batch's records to that topic. klamm copies each record that fits, unless the batch also exceeds "
-        "16 MB.",
+        "none of the batch's records to that topic. klamm copies each record that fits, unless the decompressed batch "
+        "also exceeds 16 MB.",
         test="tests/server/shares/test_dead_letters.py",
         is_lenient=True,
     ),
@@ -516,8 +521,8 @@ KNOWN: Sequence[Known] = (
         "session epoch. Also, after DeleteRecords removes part of a batch, Kafka still delivers that part. klamm "
         "never delivers records below the log start offset.",
         test="tests/server/shares/test_share_reads.py",
-        hides="The order cannot, because Kafka does not guarantee one. However, a test that deletes part of a batch "
-        "and expects a share consumer to skip those records may pass only on klamm.",
+        hides="The different order cannot, because Kafka does not guarantee any order. However, a test that deletes "
+        "part of a batch and expects a share consumer to skip those records may pass only on klamm.",
     ),
     Known(
         45,
@@ -569,8 +574,8 @@ KNOWN: Sequence[Known] = (
     Known(
         48,
         "A broker's minimum compaction lag above its maximum",
-        "Kafka accepts this as a dynamic change, although it would not start with these values. klamm rejects the "
-        "change.",
+        "Kafka accepts a dynamic change that sets the minimum compaction lag above the maximum, although it would not "
+        "start with these values. klamm rejects the change.",
         at(
             "wrong_settings.of_brokers_together",
             "*log.cleaner.min.compaction.lag.ms*",
@@ -593,7 +598,7 @@ KNOWN: Sequence[Known] = (
         "Kafka tells members to send a heartbeat every 5 s, and computes at most one assignment per second for each "
         "group. klamm uses an interval of 100 ms while a group is changing. In a stable group the interval grows to 5 "
         "s, and klamm delays each heartbeat response until there is an update. klamm reassigns small groups without a "
-        "delay, and does not wait Kafka's 10 s between refreshes of a pattern subscription. Intervals that you set "
+        "delay, and refreshes a pattern subscription without Kafka's minimum interval of 10 s. Intervals that you set "
         "explicitly for the broker or the group apply as in Kafka.",
         test="tests/server/test_group_pace.py",
         is_lenient=True,
@@ -602,9 +607,9 @@ KNOWN: Sequence[Known] = (
         51,
         "A waiting fetch ends when another request arrives",
         "Kafka handles one request per connection at a time. A request that follows a Fetch or ShareFetch therefore "
-        "waits until the fetch has records or reaches `max_wait_ms`. klamm completes the fetch early instead, unless "
-        "its `min_bytes` is above 1. A second fetch does not have this effect, unless it is a Fetch that closes the "
-        "session.",
+        "waits until the fetch has records or reaches `max_wait_ms`. klamm instead completes the waiting fetch as "
+        "soon as the next request arrives, unless the fetch's `min_bytes` is above 1. If the next request is another "
+        "fetch, the first one keeps waiting. The exception is a Fetch that closes the fetch session.",
         test="tests/server/test_no_waits.py",
         is_lenient=True,
     ),
@@ -612,9 +617,9 @@ KNOWN: Sequence[Known] = (
         52,
         "A new group of kafka-python waits 150 ms",
         "If the first member of an empty classic group is kafka-python, klamm uses an initial rebalance delay of at "
-        "least 150 ms. kafka-python joins before it has loaded its topics' metadata. Without a delay, it assigns "
-        "nothing and rejoins, and version 3.0 then sometimes never reads a record. Kafka's default delay of 3 s also "
-        "prevents this. Other clients are not delayed.",
+        "least 150 ms. kafka-python joins before it has loaded its topics' metadata. Without a delay, it assigns no "
+        "partitions and has to rejoin, and kafka-python 3.0 then sometimes never reads a record. Kafka's default "
+        "delay of 3 s also prevents this. Other clients are not delayed.",
         test="tests/server/test_first_rebalance.py",
         is_lenient=True,
     ),

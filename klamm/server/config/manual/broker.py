@@ -76,8 +76,8 @@ BROKER_ROWS: Final = table(
         "add.partitions.to.txn.retry.backoff.ms":
             "Delay before the broker retries adding a partition while the previous transaction is completing.",
         "advertised.listeners":
-            "Addresses for clients and other nodes. The default is listeners; clients of a listener on all interfaces"
-            " get the address that they have connected to.",
+            "Addresses for clients and other nodes. The default is the value of listeners. If a listener is on all "
+            "interfaces, each client gets the address that it connected to.",
         "alter.log.dirs.replication.quota.window.num":
             "Number of samples used to measure the rate of moves between log directories.",
         "alter.log.dirs.replication.quota.window.size.seconds":
@@ -102,8 +102,8 @@ BROKER_ROWS: Final = table(
         "controller.quorum.fetch.snapshot.max.bytes":
             "Maximum size of a response that carries a metadata snapshot chunk.",
         "controller.quorum.fetch.timeout.ms":
-            "A voter that cannot fetch from the leader for this long becomes a candidate, and a leader without "
-            "fetches from a majority resigns.",
+            "A voter becomes a candidate if it cannot fetch from the leader for this long. The leader resigns if no "
+            "majority of the voters has fetched for this long.",
         "controller.quorum.request.timeout.ms": "Timeout of requests between nodes of the quorum.",
         "controller.quorum.retry.backoff.ms": "Delay before a failed quorum request is retried.",
         "controller.quorum.voters":
@@ -183,7 +183,7 @@ BROKER_ROWS: Final = table(
             "Interval of checks for partitions that are not led by their preferred leader.",
         "listener.security.protocol.map": "Security protocol of each listener, as NAME:PROTOCOL pairs.",
         "log.cleaner.enable": "Whether log compaction is enabled.",
-        "log.dir": "Log directories if log.dirs is not set.",
+        "log.dir": "Log directories to use if log.dirs is not set.",
         "log.dir.failure.timeout.ms":
             "Maximum time for reporting a failed log directory to the controller. After that, the broker exits.",
         "log.dirs": "Log directories. New partitions are distributed among them.",
@@ -301,7 +301,8 @@ BROKER_ROWS: Final = table(
         "group.streams.rack.aware.assignment.tags": "Client tags used to spread the standby tasks of streams groups.",
     }),
     at_start(but="only RackAwareReplicaSelector is available; with another class consumers read from the leader", rows={
-        "replica.selector.class": "Class that selects the replica for a consumer. The default is the leader.",
+        "replica.selector.class":
+            "Class that selects the replica from which a consumer reads. By default, consumers read from the leader.",
     }),
     at_start(but="this applies only to transaction requests; other requests have their own timeouts", rows={
         "request.timeout.ms": "Timeout of requests from this node to others.",
@@ -405,18 +406,18 @@ BROKER_ROWS: Final = table(
         "group.streams.num.warmup.replicas":
             "Maximum number of tasks of a streams group that warm up at the same time.",
     }),
-    no_effect("segments are deleted after a minute, and snapshots immediately", {
+    no_effect("metadata segments are deleted after a minute, and snapshots immediately", {
         "internal.metadata.delete.delay.millis":
             "Delay between marking a metadata segment or snapshot as deleted and deleting its file.",
     }),
-    no_effect("metadata.log.segment.bytes alone sets the size", {
+    no_effect("only metadata.log.segment.bytes sets the size of metadata segments", {
         "internal.metadata.log.segment.bytes":
             "Maximum size of a segment of the metadata log, for tests with very small ones.",
     }),
-    no_effect("the limit is always 8 MiB", {
+    no_effect("metadata batches are always limited to 8 MiB", {
         "internal.metadata.max.batch.size.in.bytes": "Maximum size of a record batch in the metadata log.",
     }),
-    no_effect("klamm has no JMX and no metrics reporters; --metrics serves Prometheus", {
+    no_effect("klamm has no JMX and no metrics reporters; use --metrics for Prometheus", {
         "kafka.metrics.polling.interval.secs":
             "Interval at which the classes of kafka.metrics.reporters collect metrics.",
         "kafka.metrics.reporters": "Classes that report the server's own (Yammer) metrics.",
@@ -425,7 +426,7 @@ BROKER_ROWS: Final = table(
         "metrics.recording.level": "Level of detail of metrics: INFO, DEBUG or TRACE.",
         "metrics.sample.window.ms": "Length of one sample of a metric.",
     }),
-    no_effect("replicas move in small steps between requests", {
+    no_effect("the event loop moves replicas in small steps, between requests", {
         "num.replica.alter.log.dirs.threads":
             "Threads that move replicas between log directories. The default is one per directory.",
     }),

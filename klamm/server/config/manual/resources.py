@@ -31,9 +31,9 @@ TOPIC_ROWS: Final = table(
         "max.decompressed.message.bytes": "Maximum size of a record after decompression.",
         "max.message.bytes": "Maximum size of a record batch, after compression.",
         "message.timestamp.after.max.ms":
-            "Maximum time that a record's timestamp can be ahead of the broker's clock, with CreateTime.",
+            "Maximum time that a record's timestamp can be ahead of the broker's clock. Applies only to CreateTime.",
         "message.timestamp.before.max.ms":
-            "Maximum time that a record's timestamp can be behind the broker's clock, with CreateTime.",
+            "Maximum time that a record's timestamp can be behind the broker's clock. Applies only to CreateTime.",
         "message.timestamp.type": "Whether timestamps are the producer's (CreateTime) or the broker's (LogAppendTime).",
         "min.cleanable.dirty.ratio": "Minimum uncompacted fraction of the log before it is compacted.",
         "min.compaction.lag.ms": "Minimum time before a record may be compacted.",
