@@ -1,8 +1,8 @@
-"""A replacement for `typing.NamedTuple` whose classes are ten times faster to define. A broker defines over 100.
+"""A replacement for `typing.NamedTuple` whose classes are ten times faster to define.
 
-`typing` compiles every annotation and the constructor of every class. Here annotations stay strings, and classes with
-the same number of fields share one compiled constructor. Instances behave the same, and type checkers see
-`typing.NamedTuple`.
+That matters for startup, because a broker defines over 100 such classes. `typing` compiles every annotation and the
+constructor of every class. Here annotations stay strings, and classes with the same number of fields share one compiled
+constructor. Instances behave the same, and type checkers see `typing.NamedTuple`.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ URL_VARIABLE: Final = "KLAMM_CONTROL"
 _DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
 _CHECK_S: Final = 5.0
 _RESPONSE_S: Final = 35.0
-"""How much longer than the control's own timeout the command waits for the response."""
+"""The extra time for which the command waits for the HTTP response, in addition to the control's own timeout."""
 _EPILOG: Final = """\
 controls:
 {controls}
@@ -94,10 +94,12 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str]:
-    """Return extra arguments that prevent a control from running on the wrong cluster when it goes to the default port.
+    """Return extra arguments that keep a control from running on the wrong cluster at the default control port.
 
-    If the environment names the bootstrap servers, the result has their `cluster_id`, and the control port of any other
-    cluster refuses the request. Raises ValueError if the control deletes data and it is unclear which cluster is meant.
+    If an environment variable names the bootstrap servers, the result has the `cluster_id` of these servers. The
+    control port of any other cluster then refuses the request.
+
+    Raises ValueError if the control deletes data and it is unclear which cluster is meant.
     """
     deletes, servers = CONTROLS[name].deletes, os.environ.get(SERVER_VARIABLE)
     way_out = f"{name} deletes data, so name its control port with --url"

@@ -39,9 +39,15 @@ COMMANDS: Final = {
     "completion": ("commands.completion", "print a shell completion script for bash, zsh or fish"),
     "version": ("version", "show the versions of klamm and of its Kafka protocol"),
 }
-"""Each command's module in `klamm.cli` and its help text. Each module has `add_arguments(parser)` and `run(args)`."""
+"""Maps each command to its module in `klamm.cli` and its help text.
+
+Each module has the functions `add_arguments(parser)` and `run(args)`.
+"""
 SINGULAR: Final = {name[:-1]: name for name in ("topics", "groups", "acls", "users", "quotas")}
-"""Singular aliases as in rpk, such as `klamm topic`."""
+"""Maps singular aliases to their commands, so that `klamm topic` runs `klamm topics`.
+
+Redpanda's rpk uses these names.
+"""
 _SHARED_OPTIONS: Final = {"-b": 1, "--bootstrap-server": 1, "--command-config": 1, "--timeout": 1, "--json": 0}
 """The options that may also come before the command, and how many values each takes."""
 _EPILOG: Final = """\

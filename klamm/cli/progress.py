@@ -22,7 +22,8 @@ def progress_bar(
 ) -> Iterator[Callable[[int], None] | None]:
     """Show a progress bar, and yield a function that advances it. Yields None if stderr is not a terminal.
 
-    `total` is None if unknown. With `is_delayed`, the bar only appears if the work takes longer than half a second.
+    `total` is the amount of work, or None if that is unknown. If `is_delayed` is set, the bar only appears once the
+    work has taken half a second.
     """
     if not (is_enabled and sys.stderr.isatty()):
         yield None

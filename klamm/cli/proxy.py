@@ -286,7 +286,10 @@ def _print(text: str) -> None:
 
 
 class _Output:
-    """A writer that gives up after the first error, because a full disk or closed pipe must not stop the traffic."""
+    """Writes to a stream, and discards all output after the first write error.
+
+    The error is not raised, because a full disk or a closed pipe must not stop the proxied traffic.
+    """
 
     def __init__(self, write: Callable[[str], object], on_failure: str) -> None:
         self._write: Callable[[str], object] | None = write

@@ -12,7 +12,9 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address
 
 _TRY_S = 5.0
-"""The timeout for one attempt. A port proxy can accept a connection long before the broker starts, and never respond.
+"""The timeout for one connection attempt.
+
+It is needed because a port forwarder can accept a connection long before the broker starts, and then never respond.
 """
 _EPILOG = """\
 exit status: 0 ready, 1 not ready in time, 2 invalid arguments

@@ -78,10 +78,9 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
 
 
 def _output_to(path: str) -> int | None:
-    """Return the file descriptor (1 or 2) of stdout or stderr if that stream is redirected to `path`, and otherwise
-    None.
+    """Return 1 if stdout is redirected to `path`, 2 if stderr is, and otherwise None.
 
-    Such a file must not be replaced, because the log would be lost.
+    Such a file must not be replaced, because the log output that goes to it would be lost.
     """
     for descriptor in (1, 2):
         try:
@@ -93,5 +92,5 @@ def _output_to(path: str) -> int | None:
 
 
 def _is_special(path: str) -> bool:
-    """Return whether the path is a device or pipe, also behind a symlink such as /dev/stdout."""
+    """Return whether the path is a device or a pipe, or a symlink to one, such as /dev/stdout."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)

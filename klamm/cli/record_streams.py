@@ -71,7 +71,10 @@ def produce_lines(
 
 
 class RecordPrinter:
-    """Prints a consumer's records, and commits offsets only for what was written. `count` is the number printed."""
+    """Prints a consumer's records, and commits the offsets of only those records that were written to the output.
+
+    `count` is the number of records printed so far.
+    """
 
     def __init__(self, text: Callable[[Consumed], bytes], limit: int | None, idle_s: float | None) -> None:
         """Create a printer that stops after `limit` records, or after `idle_s` seconds without a record."""
@@ -101,8 +104,10 @@ class RecordPrinter:
         return 128 + self._signal if self._signal else 0
 
     def _interrupt(self, number: int, _frame: object) -> None:
-        """Handle a stop signal. The first signal lets a running write finish, so that the written records are
-        committed.
+        """Handle a stop signal by raising KeyboardInterrupt.
+
+        If the first signal arrives during a write, it is deferred until the write has finished, so that the offsets of
+        the written records are committed.
         """
         is_deferred, self._signal = self._is_writing and not self._signal, number
         if not is_deferred:

@@ -28,9 +28,10 @@ _RESPONSE_TIMEOUT_S: Final = 10.0
 
 
 class Health(NamedTuple):
-    """The cluster's health according to all brokers. `problems` is a description, empty if the cluster is healthy.
+    """The cluster's health, as reported by all brokers.
 
-    `fetched_ms_ago` has the time since each voter last fetched, and 0 for the leader.
+    `problems` describes what is wrong, and is empty if the cluster is healthy. `fetched_ms_ago` maps each voter to the
+    time since it last fetched the metadata log. That time is 0 for the quorum's leader.
     """
 
     problems: str
@@ -157,7 +158,10 @@ class RollingRestart:
             self._log(f"{node.name} was down for {back - stopped:.1f} s, cluster healthy {recovery_s:.1f} s later")
 
     async def _await_recovery(self, node: NodeProcess, back: float) -> None:
-        """Wait until the cluster is healthy and, if the node is a voter, it fetches from the quorum's leader."""
+        """Wait until the cluster is healthy.
+
+        If the restarted node is a voter, also wait until it has fetched from the quorum's leader.
+        """
         while True:
             health = await self._check_health()
             since_ms = (time.monotonic() - back) * 1000

@@ -50,7 +50,7 @@ _SERVICE_HELP: Final = {
 }
 _STOP_ON_CLOSE: Final = "--stop-on-stdin-close"
 _PROGRESS_FROM: Final = 200
-"""The minimum number of logs for which a progress line is shown while the logs are loaded."""
+"""The minimum number of partition logs for which startup shows a progress line while it loads them."""
 
 
 def add_config_arguments(parser: argparse.ArgumentParser) -> None:

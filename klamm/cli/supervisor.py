@@ -51,8 +51,9 @@ class Supervisor:
         self.nodes = [NodeProcess(node, self._write, log_format, log_level) for node in plan.nodes]
         self.runner = Runner(plan, self.nodes)
         self._restarting: dict[NodeProcess, asyncio.Future[bool]] = {}
-        """The node that a rolling restart has stopped, mapped to a future that tells whether the node has started
-        again.
+        """Maps the node that a rolling restart has stopped to a future.
+
+        The future's result is whether the node started again.
         """
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
@@ -165,7 +166,10 @@ class Supervisor:
         return await is_back
 
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
-        """Report that a node died. With --restart, wait `delay_s`. Returns whether to restart the node."""
+        """Report that a node died, and return whether to restart it.
+
+        If --restart was given, wait `delay_s` before returning.
+        """
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
         self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")

@@ -23,12 +23,12 @@ OPERATIONS: Final = (
     "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE", "CREATE_TOKENS", "DESCRIBE_TOKENS", "TWO_PHASE_COMMIT",
 )  # fmt: skip
 PERMISSIONS: Final = ("UNKNOWN", ANY, "DENY", "ALLOW")
-"""The ACL permission types. As in the three tuples above, a name's index is its protocol code."""
+"""The ACL permission types. A name's index in this tuple is its code in the protocol."""
 _ACLS_PER_STEP: Final = 500
 
 
 class Acl(NamedTuple):
-    """An ACL, or a filter, in which ANY and None match everything."""
+    """An ACL, or a filter for ACLs. In a filter, a field that is ANY or None matches everything."""
 
     resource_type: str = ANY
     name: str | None = None

@@ -1,6 +1,7 @@
 """The blocking driver for client operations. It works with klamm and with Kafka, including older releases.
 
-It avoids importing asyncio, which halves a command's startup time. Health checks run a command every few seconds.
+It avoids importing asyncio, which would double a command's startup time. That matters because health checks run a
+command every few seconds.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ _LOOKUP_AGE_S: Final = 5.0
 _FIND_ONE_KEY: Final = 3
 """The last FindCoordinator version that looks up a single group instead of a list."""
 _NAMES_SOFTWARE: Final = 3
-"""The ApiVersions version that `probe` sends: the first one whose response lists features.
+"""The version of the ApiVersions request that `probe` sends. It is the first version whose response lists features.
 
 The version is not negotiated, because Kafka allows no second ApiVersions request before the client logs in.
 """
@@ -65,7 +66,10 @@ class ConnectionFailed(KafkaError):
 
 
 class Unreachable(ConnectionFailed):
-    """No bootstrap server responded. `is_final` means that no host name resolved, so retrying is useless."""
+    """No bootstrap server responded.
+
+    `is_final` is set if none of the host names could be resolved, so retrying is useless.
+    """
 
     def __init__(self, message: str, is_final: bool = False) -> None:
         super().__init__(errors.BROKER_NOT_AVAILABLE, message)
@@ -107,9 +111,10 @@ class Client:
         self.server = ""
         """The address of the broker that receives `ANY_BROKER` requests."""
         self.uses_advertised = False
-        """Whether to use the advertised address even if the cluster lists only one broker.
+        """Whether to connect to a broker's advertised address even if the cluster lists only one broker.
 
-        Set this if the bootstrap server may be a different, fenced broker.
+        By default, the bootstrap server is assumed to be that broker. Set this if the bootstrap server may be a
+        different broker, which is fenced and therefore not listed.
         """
         self._any_connection()
 
@@ -172,9 +177,12 @@ class Client:
         return self._connection(broker_id)[1].versions()
 
     def probe(self, address: str, request: Message, timeout_s: float, *, is_broker: bool) -> Any:
-        """Send an ApiVersions request on a new connection without logging in. Returns None if that fails.
+        """Send an ApiVersions request on a new connection, without logging in.
 
-        A controller is tried both without and with TLS, because its listener can differ from the client listener.
+        Returns the response, or None on failure.
+
+        A controller is tried both without and with TLS, because its listener can use another protocol than the client
+        listener.
         """
         for tls in [self._tls] if is_broker else dict.fromkeys([None, self._tls]):
             with (
@@ -272,8 +280,8 @@ class Client:
     def _connection(self, destination: int) -> tuple[str, WireClient]:
         """Return the address of the destination broker and a connection to it.
 
-        If the cluster has only one broker, the bootstrap connection is used regardless of the advertised address,
-        because inside a container the address advertised to outside clients is unreachable.
+        If the cluster has only one broker, the bootstrap connection is used instead of the advertised address. This is
+        needed inside a container, where the address that is advertised to outside clients is unreachable.
         """
         if destination >= 0 and destination not in self._brokers:
             self.metadata()

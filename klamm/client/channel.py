@@ -85,7 +85,10 @@ class Channels:
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
         self.spares = SpareBuffers()
         self.on_restart: dict[object, Callable[[int], None]] = {}
-        """Callbacks that receive the id of a broker that has restarted, keyed by subscriber."""
+        """The callbacks to call with a broker's id when that broker has restarted.
+
+        The key is the object that subscribed.
+        """
 
 
 class Traffic:
@@ -100,8 +103,11 @@ class Traffic:
 class Channel:
     """A connection to `host`:`port` that is opened on demand.
 
-    Every reply resolves with the response or with a KafkaError: NETWORK_EXCEPTION if connecting fails or the connection
-    is lost, REQUEST_TIMED_OUT, or UNSUPPORTED_VERSION if no common API version can represent the request.
+    Each reply that `send` returns resolves with the response, or with a KafkaError that has one of these codes:
+
+    - NETWORK_EXCEPTION if connecting fails or the connection is lost.
+    - REQUEST_TIMED_OUT if the response does not arrive in time.
+    - UNSUPPORTED_VERSION if no API version that both sides support can represent the request.
     """
 
     def __init__(

@@ -18,14 +18,17 @@ from klamm.kproto.uuids import uuid_text
 from klamm.system.addresses import address_text
 
 SILENT_MS: Final = 10_000
-"""A voter that has not fetched for this long is considered down. Running voters fetch twice a second."""
+"""The time without a fetch after which a voter is considered down. Running voters fetch twice a second."""
 _METADATA_TOPIC: Final = "__cluster_metadata"
 BROKER, CONTROLLER = "broker", "controller"
 
 
 @dataclass
 class QuorumReplica:
-    """A replica of the metadata log. The ages are relative to the leader's response, and None if unknown."""
+    """A replica of the metadata log.
+
+    The `..._ms_ago` fields are measured from the time of the quorum leader's response, and are None if unknown.
+    """
 
     node_id: int
     directory_id: str
@@ -52,7 +55,10 @@ class Quorum:
 
 @dataclass
 class PartitionState:
-    """A partition's replicas. `leader_id` is -1 if it has no leader; `eligible` is the ELR (KIP-966)."""
+    """A partition's replicas. `leader_id` is -1 if there is no leader.
+
+    `eligible` has the eligible leader replicas (KIP-966).
+    """
 
     topic: str
     index: int
@@ -77,7 +83,9 @@ class PartitionState:
 
 @dataclass
 class NodeState:
-    """A node and how many partitions it leads, replicates, and replicates without being in the ISR."""
+    """A node with its partition counts: the partitions that it leads, its replicas, and its replicas
+    outside the ISR.
+    """
 
     node_id: int
     address: str
@@ -112,7 +120,9 @@ class ClusterState:
 
     @property
     def problems(self) -> list[str]:
-        """Descriptions of a leaderless quorum, unavailable nodes, and offline or under-replicated partitions."""
+        """The cluster's problems as text: a quorum without a leader, unavailable nodes, and offline or under-replicated
+        partitions.
+        """
         words = []
         if self.quorum.leader_id < 0:
             words.append("the quorum has no leader")
@@ -196,9 +206,9 @@ def describe_quorum() -> Operation[Quorum]:
 
 
 def _quorum_replica(row: ReplicaState, leader: ReplicaState | None) -> QuorumReplica:
-    """Convert a replica's entry in a DescribeQuorum response.
+    """Convert a replica's entry in a DescribeQuorum response to a `QuorumReplica`.
 
-    Ages are computed from the timestamps in the leader's entry, which are the leader's current time.
+    The `..._ms_ago` fields need the leader's current time. It is taken from the timestamps in the leader's own entry.
     """
 
     def ago(then_ms: int, now_ms: int) -> int | None:

@@ -26,9 +26,9 @@ from klamm.kproto.request import TopicPartition
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000
-"""The rebalance timeout for JoinGroup.
+"""The rebalance timeout that JoinGroup requests carry.
 
-It is shorter than the request timeout, because the response can take this long.
+A JoinGroup response can take this long, so the value must be shorter than the request timeout.
 """
 _HEARTBEAT_MS: Final = 3000
 """The heartbeat interval. Offsets are committed, and new partitions are looked up, at the same interval."""
@@ -44,9 +44,9 @@ class Consumer:
     """Consumes topics. Call `poll` in a loop, `mark_processed` after handling the polled records, and `close` at the
     end.
 
-    - `start` is the initial position in partitions without a committed offset.
-    - `indexes` selects partitions, and cannot be combined with a group.
-    - With `has_end`, reading stops at the end offsets that the partitions had when they were assigned.
+    - `start` is the initial position in partitions that have no committed offset.
+    - `indexes` selects the partitions to read. It cannot be combined with a group.
+    - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
     """
 
     def __init__(
@@ -99,7 +99,10 @@ class Consumer:
             yield from self._as_member(send_to_coordinator(self._group_id, request, newest=_LEAVE_ONE_MEMBER))
 
     def _assign(self, partitions: list[TopicPartition]) -> Operation[None]:
-        """Determine the partitions to read, joining the group if there is one, and their start offsets."""
+        """Determine which partitions to read, and at which offsets to start.
+
+        If the consumer has a group, this joins the group.
+        """
         previous, known = set(self._partitions), self._processed
         self._partitions = partitions
         if self._group_id is not None:
@@ -206,7 +209,10 @@ def _unless_id_is_given(joined: Any) -> list[Any]:
 def assign_ranges(
     subscriptions: Mapping[str, Sequence[str]], partition_counts: Mapping[str, int]
 ) -> dict[str, list[TopicPartition]]:
-    """Assign consecutive partition ranges like Kafka's RangeAssignor, where the first members get the remainder."""
+    """Assign each member a consecutive range of each topic's partitions, like Kafka's RangeAssignor.
+
+    If the partitions cannot be divided evenly, the first members get one more.
+    """
     assigned: dict[str, list[TopicPartition]] = {member_id: [] for member_id in subscriptions}
     for topic, count in sorted(partition_counts.items()):
         members = sorted(member_id for member_id, topics in subscriptions.items() if topic in topics)

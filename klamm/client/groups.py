@@ -93,14 +93,17 @@ class PartitionLag(NamedTuple):
 
     @property
     def lag(self) -> int | None:
-        """The lag as Kafka's tools show it: the distance to the log end, including deleted records."""
+        """The lag as Kafka's tools show it: the log end offset minus the committed offset.
+
+        Deleted records count too.
+        """
         if self.committed is None or self.end is None:
             return None
         return self.end - self.committed.offset if self.committed.lag is None else self.committed.lag
 
     @property
     def unread(self) -> int | None:
-        """The part of the lag that is still in the log."""
+        """The lag without the records that have already been deleted from the log."""
         lag = self.lag
         return None if lag is None or self.end is None else max(min(lag, self.end - (self.start or 0)), 0)
 
@@ -185,7 +188,10 @@ def delete_group(group_id: str) -> Operation[None]:
 
 
 def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dict[TopicPartition, Committed]]:
-    """Return a group's committed offsets. `group_type` only matters for share groups."""
+    """Return a group's committed offsets.
+
+    Pass SHARE as `group_type` for a share group. All other types are treated alike.
+    """
     if group_type == SHARE:
         shared = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id=group_id, topics=None)
         request = DescribeShareGroupOffsetsRequest(groups=[shared])

@@ -29,7 +29,10 @@ class Offset(NamedTuple):
 
 
 class Position(NamedTuple):
-    """A position in a partition. `value` is an offset, a time in ms, or a shift from the current offset."""
+    """A position in a partition.
+
+    Depending on `kind`, `value` is an offset, a time in ms, or a shift relative to the current offset.
+    """
 
     kind: Literal["earliest", "latest", "offset", "time", "shift"]
     value: int = 0
@@ -87,10 +90,10 @@ def find_positions(
     is_committed: bool = False,
     is_partial: bool = False,
 ) -> Operation[dict[TopicPartition, int]]:
-    """Resolve positions to offsets, clamped to each log's offset range. The flags are as in `list_offsets`.
+    """Convert positions to offsets within each log's offset range. The flags are as in `list_offsets`.
 
-    A shift is relative to the `current` offset, or to the log end if there is none. A time after the last record
-    resolves to the log end.
+    A shift is relative to the partition's offset in `current`, or to the log end if `current` has no such offset. A
+    time after the last record gives the log end.
     """
     # Negative timestamps have a special meaning.
     times = {partition: max(position.value, 0) for partition, position in positions.items() if position.kind == "time"}

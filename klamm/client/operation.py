@@ -19,16 +19,20 @@ Operation = Generator[Any, Any, R]
 
 ANY_BROKER: Final = -2
 CONTROLLER: Final = -3
-"""Destinations other than a broker id. A driver may send CONTROLLER requests to a broker that forwards them."""
+"""The special destinations of a request, which are used in place of a broker id.
+
+A driver may send a request for CONTROLLER to a broker, which then forwards it.
+"""
 TIMEOUT_MS: Final = 30_000
 """The value for the `timeout_ms` field of requests."""
 _PAUSE_FIRST_MS, _PAUSE_MAX_MS = 2.0, 100.0
 
 
 class Send(NamedTuple):
-    """Asks the driver to send a request, in the newest version that both sides support, but at most `newest`.
+    """Asks the driver to send a request.
 
-    The driver raises KafkaError with one of these codes:
+    The driver uses the newest version that both sides support, but none above `newest`. On failure, it raises
+    KafkaError with one of these codes:
 
     - UNSUPPORTED_VERSION if there is no such version, or if the request sets a field that the version lacks.
     - BROKER_NOT_AVAILABLE if the request was certainly not sent.
@@ -55,10 +59,10 @@ class TopicLeaders(NamedTuple):
 
 
 class FindCoordinator(NamedTuple):
-    """Asks for the id of a group's coordinator.
+    """Asks the driver for the broker id of a group's coordinator.
 
-    If no group exists yet, the lookup would create `__consumer_offsets`. A driver may avoid that and raise
-    GROUP_ID_NOT_FOUND instead, unless `is_creating` is set.
+    In a cluster that has no groups yet, this lookup would create `__consumer_offsets`. Unless `is_creating` is set, a
+    driver may avoid that and raise GROUP_ID_NOT_FOUND instead.
     """
 
     group_id: str
@@ -70,7 +74,11 @@ class FindCoordinators:
 
 
 class Backoff:
-    """Exponential backoff for one retry loop, used as `if not (yield backoff): raise`. The driver sets the timeout."""
+    """The exponential backoff of one retry loop.
+
+    An operation uses it as `if not (yield backoff): raise`. The driver pauses and returns True, or returns False once
+    its retry timeout has passed.
+    """
 
     def __init__(self) -> None:
         self._first_ms: float | None = None

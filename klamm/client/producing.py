@@ -36,7 +36,7 @@ Together with `_BATCH_BYTES`, it keeps a batch small enough to encode in one eve
 """
 _REQUEST_BYTES: Final = 4 * 1024 * 1024
 _RECORD_BYTES, _HEADER_BYTES = 20, 50
-"""The estimated overhead of a record and of a header."""
+"""The estimated number of bytes that a record and a header take in a batch, in addition to their data."""
 _RECORDS_PER_STEP: Final = 200
 _HASHED_BYTES_PER_STEP: Final = 8192
 _TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE})
@@ -68,7 +68,10 @@ Results = list[Appended | KafkaError]
 
 
 class _Batch:
-    """A batch of records for one partition. `numbers` has each record's index in the `produce` call."""
+    """A batch of records for one partition.
+
+    `numbers` has each record's index in the list that was passed to `produce`.
+    """
 
     def __init__(self) -> None:
         self.numbers: list[int] = []
@@ -120,7 +123,10 @@ class Producer:
                     return
 
     def produce(self, records: Sequence[NewRecord], now_ms: int) -> Operation[Results]:
-        """Produce records and return their results. Only raises KafkaError if the topic lookup fails."""
+        """Produce records, and return an `Appended` or a KafkaError for each.
+
+        KafkaError is raised only if the topic lookup fails.
+        """
         queues = yield from self._batches(records, now_ms)
         results: Results = [KafkaError(errors.UNKNOWN_SERVER_ERROR)] * len(records)
         while queues:
@@ -141,7 +147,10 @@ class Producer:
     def _settle(
         self, partition: TopicPartition, batch: _Batch, row: Any, queue: deque[_Batch], results: Results
     ) -> bool:
-        """Store a batch's results, or requeue the batch. Returns whether the next sequence number is now unknown."""
+        """Handle the response for one batch: store its records' results in `results`, or queue the batch again.
+
+        Returns whether the partition's next sequence number is now unknown.
+        """
         if not isinstance(row, KafkaError):
             self._sequences[partition] = add_sequence(self._sequences.get(partition, 0), len(batch.rows))
             for number, record in zip(batch.numbers, batch.rows, strict=True):
@@ -206,7 +215,10 @@ class Producer:
         return (yield from send_to_leaders(batches, plan, retried))
 
     def _encode(self, rows: list[Record], sequence: int) -> memoryview:
-        """Encode a batch into a writable buffer, because a broker in this process sets the base offset in place."""
+        """Encode a batch into a writable buffer.
+
+        The buffer must be writable because a broker in the same process writes the base offset into it.
+        """
         batch = build_batch(
             rows,
             compression=self._compression,

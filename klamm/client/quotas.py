@@ -16,7 +16,10 @@ IP_QUOTAS: Final = ("connection_creation_rate",)
 _MATCH_NAME, _MATCH_DEFAULT, _MATCH_ANY = 0, 1, 2
 
 Entity = Mapping[str, str | None]
-"""Maps an entity type to a name, or to None for the default entity. A user and a client id can be combined."""
+"""A quota entity, as a mapping from entity type to name. The name None stands for the default entity of that type.
+
+One entity can have both a user and a client id.
+"""
 
 
 def list_quotas(
@@ -24,8 +27,8 @@ def list_quotas(
 ) -> Operation[list[tuple[Entity, dict[str, float]]]]:
     """Return the matching entities and their quotas, sorted.
 
-    An entity matches if it has all components of `entity`, plus a component of each type in `any_of`, whatever its
-    name. With `is_strict`, it must have no other components.
+    An entity matches if it has all components of `entity`. For each entity type in `any_of`, it must also have a
+    component of that type, with any name. If `is_strict` is set, it must have no other components.
     """
     component = DescribeClientQuotasRequest.ComponentData
     rows = [

@@ -32,9 +32,9 @@ _SMALL_BYTES: Final = 1024 * 1024
 _BATCH_BYTES_MAX: Final = 256 * 1024 * 1024
 _STEP_BYTES: Final = 32768
 _RECORD_BYTES: Final = 650
-"""The number of bytes that `RecordPace` adds to each record's size.
+"""The fixed cost, in bytes, that `RecordPace` adds to each record's size.
 
-It limits an event loop step to about 50 records.
+Because of this cost, one event loop step handles at most about 50 records, even if they are tiny.
 """
 
 
@@ -93,10 +93,11 @@ def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
 
 
 def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Operation[Fetched]:
-    """Fetch batches from `offset` on, including aborted and open transactions, without waiting for new records.
+    """Fetch batches from `offset` on, including those of aborted and open transactions.
 
-    Returns at least one batch, unless `offset` is outside the log. Brokers list aborted transactions only for
-    read_committed fetches, which stop at the first open transaction. Reading beyond that takes a second request.
+    This does not wait for new records. Returns at least one batch, unless `offset` is outside the log. The first
+    request is read_committed, because only then does the broker list the aborted transactions. Such a fetch stops at
+    the first open transaction, so reading beyond that point takes a second, read_uncommitted request.
     """
     for is_committed in (True, False):
         plan = _plan({partition: offset}, 0, max_bytes, is_committed)
@@ -129,7 +130,10 @@ def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, i
 
 
 def _fetched(row: Any, is_committed: bool) -> Fetched:
-    """Copy the records out of a Fetch response, because a broker in this process returns views of its files."""
+    """Convert a partition's entry in a Fetch response to a `Fetched`.
+
+    The records are copied, because a broker in the same process returns views of its files.
+    """
     return Fetched(bytes(row.records or b""), row.aborted_transactions or (), is_committed)
 
 
@@ -175,9 +179,10 @@ class Reader:
         return self._ends is not None and not self._unfinished
 
     def read(self, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
-        """Return the next records: at most `limit`, no more than fit in one event loop step, and possibly none.
+        """Return the next records, which may be none.
 
-        Raises KafkaError, for example if a topic was deleted or a batch is corrupt.
+        The result has at most `limit` records, and only as many as can be decoded in one event loop step. Raises
+        KafkaError, for example if a topic was deleted or a batch is corrupt.
         """
         if self._open is None and not self._batches:
             yield from self._fetch(wait_ms)
@@ -206,7 +211,10 @@ class Reader:
         self.positions[partition] = max(self.positions[partition], offset)
 
     def _open_next(self) -> Operation[bool]:
-        """Open the next fetched batch that is not aborted or a control batch. Returns False if there is none."""
+        """Start decoding the next fetched batch, skipping aborted batches and control batches.
+
+        Returns False if no batch is left.
+        """
         while self._batches:
             partition, batches = self._batches[0]
             for batch, state in batches if partition in self._unfinished else ():

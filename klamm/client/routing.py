@@ -58,7 +58,8 @@ _PARTITIONS_PER_STEP: Final = 250
 class NoSuchPartition(KafkaError):
     """A topic or partition is not in the metadata.
 
-    This error is not retried. A former leader responds with the same error code, and that error is retried.
+    This error is not retried. It needs its own class because a former leader responds with the same code,
+    UNKNOWN_TOPIC_OR_PARTITION, and that response is retried.
     """
 
     def __init__(self, topic: str, index: int | None = None) -> None:

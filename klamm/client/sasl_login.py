@@ -26,7 +26,7 @@ SCRAM_HASHES: Final = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 _ITERATIONS_MIN, _ITERATIONS_MAX = 4096, 1_000_000
 """The range of SCRAM iteration counts that the client accepts from a server.
 
-With fewer iterations, a malicious server could crack the password. With more, it could stall the client.
+With a lower count, a malicious server could crack the password. With a higher count, the server could stall the client.
 """
 _HANDSHAKE_VERSION, _AUTHENTICATE_VERSION = 1, 2
 

@@ -33,14 +33,17 @@ from klamm.kproto.request import TopicPartition
 from klamm.kproto.uuids import uuid_text
 
 _DELETE_BY_NAME: Final = 5
-"""The last version of DeleteTopics with a list of names. Version 6 adds only ids."""
+"""The last DeleteTopics version that has a plain list of topic names. Version 6 only adds deletion by topic id."""
 _POLICY: Final = "cleanup.policy"
 _TO_THE_END: Final = -1
 
 
 @dataclass
 class Partition:
-    """A partition's replicas. `leader_id` is -1 if it has no leader. The ELR fields (KIP-966) are None if unknown."""
+    """A partition's replicas. `leader_id` is -1 if there is no leader.
+
+    The fields for eligible leader replicas (KIP-966) are None if they are unknown.
+    """
 
     index: int
     leader_id: int
@@ -82,9 +85,9 @@ def list_topics(names: Iterable[str] | None = None) -> Operation[list[Topic]]:
 
 
 def list_with_eligible(names: Iterable[str] = ()) -> Operation[list[Topic]]:
-    """Return the named topics, or all, including their eligible leader replicas.
+    """Return the named topics, or all topics if `names` is empty, including their eligible leader replicas.
 
-    Raises UNSUPPORTED_VERSION with brokers before Kafka 3.8.
+    Raises UNSUPPORTED_VERSION if the broker is older than Kafka 3.8.
     """
     request_class = DescribeTopicPartitionsRequest
     request = request_class(topics=[request_class.TopicRequest(name=name) for name in sorted(names)])
@@ -165,7 +168,7 @@ def reassign(
 def log_sizes(broker_id: int, *, is_strict: bool = False) -> Operation[dict[TopicPartition, int]]:
     """Return the size in bytes of each replica on a broker.
 
-    If the user is not authorized, this returns {}, or raises KafkaError with `is_strict`.
+    If the user is not authorized, this raises KafkaError if `is_strict` is set, and otherwise returns {}.
     """
     sizes: dict[TopicPartition, int] = {}
     response = yield Send(broker_id, DescribeLogDirsRequest(topics=None))
@@ -265,7 +268,11 @@ def delete_records(
 
 
 def empty_topic(name: str) -> Operation[None]:
-    """Delete all records of a topic. A compacted topic temporarily gets the policy `compact,delete` to allow that."""
+    """Delete all records of a topic.
+
+    DeleteRecords is refused for a topic that is only compacted, so such a topic temporarily gets the cleanup policy
+    `compact,delete`.
+    """
     offsets = dict.fromkeys((yield from partitions_of([name])), _TO_THE_END)
     settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
     policy = next((row for row in settings if row.name == _POLICY), None)

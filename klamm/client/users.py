@@ -74,7 +74,10 @@ def delete_password(user: str, mechanism: str) -> Operation[None]:
 
 
 def _alter(request: Message) -> Operation[None]:
-    """Send a request with a single change, because KRaft controllers reject two changes for the same user."""
+    """Send an AlterUserScramCredentials request, and raise KafkaError if it fails.
+
+    The request should have a single change, because KRaft controllers reject two changes for the same user.
+    """
     check(*(yield from send_to_controller(request, lambda response: response.results)))
 
 

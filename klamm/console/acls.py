@@ -31,7 +31,7 @@ _NAMES: Final = {
 }
 """The allowed values of each ACL field.
 
-Filter values such as ANY are excluded: a request must name each ACL to delete.
+Filter values such as ANY are not allowed, so that a delete request has to name each ACL exactly.
 """
 _CLUSTER_NAME: Final = "kafka-cluster"
 
@@ -90,9 +90,9 @@ def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def _until_listed(wanted: list[Acl], count: int) -> Operation[None]:
-    """Wait until this broker lists `count` of the ACLs.
+    """Wait until this broker lists exactly `count` of the `wanted` ACLs.
 
-    Brokers see a change shortly after the controller commits it.
+    The wait is needed because a broker sees a change only shortly after the controller has committed it.
     """
     backoff = Backoff()
     while len((yield from acls.list_acls(wanted))) != count and (yield backoff):

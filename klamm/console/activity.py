@@ -93,9 +93,9 @@ class Activity:
             yield from stream.drained()
 
     def _of_peers(self, seen: dict[int, int]) -> Work[list[Json]]:
-        """Fetch new group events from other brokers.
+        """Fetch new group events from the other brokers.
 
-        `seen` maps each broker id to its last event number, and is updated.
+        `seen` maps each broker id to the number of the last event fetched from that broker. This method updates it.
         """
         rows: list[Json] = []
         for other in (yield from self._peers.ask("/api/rebalances", "limit=100")):

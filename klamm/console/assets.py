@@ -1,4 +1,4 @@
-"""Serves the console's static files. Files are read on each request, so an edit is visible after a reload."""
+"""Serves the console's static files. Files are read on each request, so an edit is visible after a page reload."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _SAFETY: Final = [
 
 
 def page_response(request: Request) -> Response:
-    """Serve a static file, or `index.html` for the URL of a view."""
+    """Serve a static file. If the URL names one of the console's views instead of a file, serve `index.html`."""
     if request.method not in ("GET", "HEAD"):
         return text_response(405, "pages support GET and HEAD")._replace(headers=[("Allow", "GET, HEAD")])
     if not request.path.startswith(PREFIX):

@@ -62,7 +62,10 @@ class Connections:
         }
 
     def _observe_for_a_while(self) -> None:
-        """Keep observing requests for a while, because another broker's console is polling these connections."""
+        """Start observing this broker's requests, and stop again after `_WATCHED_MS`.
+
+        This is used when the console of another broker polls this broker's connections.
+        """
         if self._is_watched:
             return
         self._is_watched = True
@@ -131,7 +134,7 @@ class Connections:
         return ""
 
     def _replication_reason(self) -> str:
-        """Describe what a Produce request is waiting for: lagging followers, or else the disk."""
+        """Describe what a Produce request is waiting for: lagging followers, or the disk if no follower lags."""
         behind: dict[int, list[str]] = {}
         for partition in self._broker.replicas:
             replication = partition.replication

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 Assigned = dict[str, list[int]]
-"""Topic -> partitions."""
+"""Maps a topic name to partition indexes."""
 
 ROWS_MAX: Final = 500
 _TIMED_MAX: Final = 100

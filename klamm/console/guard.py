@@ -1,4 +1,4 @@
-"""Rejects requests from other web sites and machines, because the console can modify and delete everything."""
+"""Rejects requests from other web sites and other machines, because the console can modify and delete everything."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def error_response(status: int, message: str) -> Response:
 
 
 def for_registry(request: Request) -> Request | None:
-    """Unwrap a request to `/api/registry/...` into a Schema Registry request. Returns None for other paths.
+    """Convert a request to `/api/registry/...` into a Schema Registry request. Returns None for other paths.
 
-    The pages may only call the console's own origin, so the console forwards their registry requests.
+    The console's web pages may only call the console's own origin, so the console forwards their registry requests.
     """
     if not request.path.startswith(f"{_REGISTRY}/"):
         return None
@@ -36,16 +36,18 @@ def for_registry(request: Request) -> Request | None:
 class Guard:
     """HTTP middleware that protects against cross-site requests and DNS rebinding.
 
-    A page on another site can send requests to this machine. It can even use its own host name, if that name resolves
-    to this machine. So the Host header must be an IP address, `localhost` or a host in `sites`, and the origin must be
-    the console itself or one of `sites`.
+    A page on another web site can make the browser send requests to this machine. If the site's host name resolves to
+    this machine, these requests even count as same-origin. So the guard checks two headers:
+
+    - Host must be an IP address, `localhost` or a host in `sites`.
+    - Origin must be the console itself or one of `sites`.
     """
 
     def __init__(self, sites: OriginPolicy, *, is_remote: bool, machine: str = "") -> None:
         """Create the guard.
 
-        If `is_remote` is set, requests from other machines are served too. Their Host header may be `machine`, which is
-        this machine's name.
+        If `is_remote` is set, requests from other machines are served too. The Host header may then also be `machine`,
+        which is this machine's host name.
         """
         self._sites, self._is_remote = sites, is_remote
         self._machine = machine.lower() if is_remote and machine else None

@@ -19,9 +19,9 @@ WATCHED_MAX: Final = 8
 
 
 class Watched(NamedTuple):
-    """A request that is rerun periodically.
+    """An API request that a page watches, so that it is rerun periodically.
 
-    `read` executes it; `begin` and `end` run when a page starts and stops watching.
+    `read` executes the request. `begin` is called when the page starts watching, and `end` when it stops.
     """
 
     read: Callable[[], Work[Any]]

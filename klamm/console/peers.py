@@ -23,7 +23,11 @@ class Peers:
     def __init__(
         self, addresses: Mapping[int, Address], network: Network, clock: Clock, headers: Mapping[str, str] | None = None
     ) -> None:
-        """`addresses` maps broker ids to their consoles' addresses. `headers` authenticate this node to them."""
+        """Store how to reach the other consoles.
+
+        `addresses` maps broker ids to the addresses of their consoles. `headers` are the HTTP headers with which this
+        node authenticates to those consoles.
+        """
         self._addresses = addresses
         self._client = HttpClient(network, clock, _TIMEOUT_MS, headers)
 

@@ -45,7 +45,7 @@ class _Poll:
             self.body.pause()
 
     def take(self) -> tuple[str, bool]:
-        """Remove and return complete events from the buffer, with a flag that says whether the stream is finished."""
+        """Remove complete events from the buffer. Returns their text, and whether the stream is finished."""
         count = size = 0
         while count < len(self._pieces) and size < BUFFERED_BYTES:
             size += len(self._pieces[count])

@@ -1,4 +1,4 @@
-"""Requires a password from other machines if the broker has no users of its own to authenticate."""
+"""Requires a password from clients on other machines, if the broker has no users that it could authenticate instead."""
 
 from __future__ import annotations
 

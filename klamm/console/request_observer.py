@@ -17,15 +17,18 @@ if TYPE_CHECKING:
 
 _SOURCES_MAX: Final = 5000
 _PRODUCES_PER_TURN: Final = 100
-"""The maximum number of Produce requests to observe per `_TURN_MS`.
+"""The maximum number of Produce requests that are observed in each interval of `_TURN_MS`.
 
-Further requests stay on the fast path, unobserved.
+Further requests in that interval are not observed, so that the broker can handle them on its fast path.
 """
 _TURN_MS: Final = 200.0
 
 
 class RequestObserver:
-    """A request `Observer` that is installed from the first `begin` call until the last matching `end`."""
+    """An `Observer` of the broker's requests.
+
+    Calls of `begin` and `end` can overlap: it is installed until each `begin` has had its `end`.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker

@@ -38,9 +38,9 @@ class ConsoleService(HttpService):
 
     - `registry` is the Schema Registry, if one runs.
     - `others` maps the ids of the other brokers to their consoles' addresses.
-    - `own_headers` authenticate this node to those consoles.
+    - `own_headers` are the HTTP headers with which this node authenticates to those consoles.
     - `is_remote` allows requests from other machines.
-    - `password` is required from other machines. By default, one is generated.
+    - `password` is the password that clients on other machines must send. By default, one is generated.
     - `asks_users` means that the HTTP port already authenticates clients, so no password is required.
     """
 

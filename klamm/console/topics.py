@@ -63,7 +63,11 @@ class Topics:
         self._snapshots: deque[Snapshot] = deque()
         self._taking: Reply[Snapshot] | None = None
         self._last_records: dict[str, tuple[int, int]] = {}
-        """Topic -> its `TopicState.end` at the last lookup, and the latest record timestamp at that point."""
+        """A cache of each topic's latest record timestamp.
+
+        It maps a topic name to the value of `TopicState.end` at the time of the lookup, and the timestamp that was
+        found.
+        """
 
     def outdate(self) -> None:
         """Invalidate the cached snapshot, so that the next request sees a change that was just made."""

@@ -1,8 +1,8 @@
 """The `advance` control: makes all existing state older, while the clocks keep running normally.
 
-No clock moves, and nothing is written. Timers of groups and share locks are rescheduled to fire earlier. Stored
-timestamps stay as they are: each broker computes their age with a table of all `advance` calls (`LogAges`), which it
-gets again after a restart.
+No clock moves, and nothing is written. The timers of groups and of share group locks are rescheduled to fire earlier.
+Stored timestamps stay as they are. Instead, each broker computes their age with a table of all `advance` calls
+(`LogAges`). A broker that restarts is sent this table again.
 
 One deadline can start another: for example, a group's offsets begin to expire when its last session times out. So the
 duration is added in steps, from one deadline to the next, and the brokers run their periodic tasks after each step.
@@ -90,7 +90,10 @@ async def _forget_ages(call: ControlCall) -> None:
 
 
 def remember_ages(call: ControlCall, ages: LogAges) -> None:
-    """Store `ages` as the cluster's table of advances, for brokers that start later and for the next reset."""
+    """Store `ages` as the cluster's table of `advance` calls.
+
+    Brokers that start later and the next reset need the table.
+    """
     cluster = call.cluster
     cluster.singleton(ClusterAges).ages = ages
     if ages.advances.times_ms:
@@ -128,7 +131,10 @@ async def _members(call: ControlCall) -> dict[MemberKey, bool]:
 
 
 async def _add(call: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
-    """Advance by one step and wait for its effects. Add the transactions that timed out to `aborted`."""
+    """Advance by one step, and wait until its effects have happened.
+
+    Add the transactions that timed out to `aborted`.
+    """
     ages = call.cluster.singleton(ClusterAges).ages
     if step_ms:
         await call.retry(lambda: call.run_on_brokers(group_timers.check_known, step_ms))  # a coordinator may have moved
@@ -147,9 +153,10 @@ async def _add(call: ControlCall, step_ms: int, aborted: set[_Transaction]) -> N
 def _marks(
     ages: LogAges, epochs: Mapping[PartitionKey, int], leaders: Mapping[PartitionKey, LeaderPosition], step_ms: int
 ) -> dict[tuple[bytes | None, int], tuple[Mark, ...]]:
-    """Return the age marks of all partitions, extended by a mark at each log's current end.
+    """Return each partition's list of `Mark`s, with a new mark for this step at the log's current end.
 
-    If a partition has no running leader, its mark covers everything up to the end of the current leader epoch.
+    A mark adds `step_ms` to the age of the records before it. If a partition has no running leader, its end is unknown,
+    so the mark covers all records up to and including the current leader epoch.
     """
     marks: dict[tuple[bytes | None, int], tuple[Mark, ...]] = {}
     for key, epoch in epochs.items():
@@ -204,9 +211,10 @@ def _next_deadline_ms(context: NodeContext, begun_ms: int) -> Work[float]:
 
 
 def _age_locks(context: NodeContext, by_ms: int) -> Work[None]:
-    """Age the share locks by the whole duration at once.
+    """Age the record locks of share groups by the whole duration at once.
 
-    With several steps, a member would acquire the released records immediately and lose them again in the next step.
+    If the locks aged in several steps, a member would acquire the released records immediately, and lose them again in
+    the next step.
     """
     for partition in context.broker.shares.partitions if context.broker.has_shares else ():
         partition.age_locks(by_ms)
@@ -214,7 +222,10 @@ def _age_locks(context: NodeContext, by_ms: int) -> Work[None]:
 
 
 def _age(context: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
-    """Install the table of advances, and return the transactions that have timed out as a result. Safe to repeat."""
+    """Install `ages`, the table of `advance` calls, in a broker.
+
+    Returns the transactions that have timed out as a result. It is safe to call this again with the same table.
+    """
     broker = context.broker
     clock = broker.runtime.kafka_clock
     is_new, clock.advances = clock.advances != ages.advances, ages.advances
@@ -228,7 +239,10 @@ def _age(context: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transa
 
 
 def _resume(context: NodeContext, ages: LogAges) -> Work[None]:
-    """Install the table of advances in a restarted broker. As in Kafka, the restart has reset sessions and locks."""
+    """Install `ages`, the table of `advance` calls, in a restarted broker.
+
+    Sessions and locks are not aged, because the restart has reset them, as it does in Kafka.
+    """
     yield from _age(context, ages, 0)
     yield from _clean_up(context.broker)
     yield from _clean_logs(context)

@@ -24,7 +24,7 @@ P = ParamSpec("P")
 InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], R]"
 """The type of a function that runs inside a node.
 
-A function that waits, or that does long work in steps, is a generator. Its return type R is then a `Work`.
+If the function waits, or does long work in steps, it is a generator, and its return type R is a `Work`.
 """
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
@@ -76,9 +76,12 @@ class ControlledCluster:
     """
 
     may_have_children = True
-    """Whether a broker can run in a child process, where it cannot share the fault rule objects."""
+    """Whether a broker of this cluster may run in a child process.
+
+    Such a broker cannot share the fault rule objects.
+    """
     slowness = 1
-    """The factor applied to the default timeout of controls."""
+    """The factor by which the default timeout of controls is multiplied. It is higher for a Kafka cluster."""
 
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock
@@ -91,7 +94,9 @@ class ControlledCluster:
         self.seed: Seed | None = None
         """The topics, records and schemas that the cluster was started with."""
         self.on_rules: Callable[[], None] = lambda: None
-        """Called when fault rules are installed, so that a restarting broker waits for them before it serves clients.
+        """A callback that is called when fault rules are installed.
+
+        It arranges that a restarting broker waits for the rules before it serves clients.
         """
         self.holds_restarted = False
         """Whether a restarted broker pauses client requests until the `repeated` functions have run."""
@@ -142,13 +147,16 @@ class ControlledCluster:
     async def repeat(self, key: Hashable, function: Callable[..., Any], *arguments: Any) -> None:
         """Run a function inside the running brokers now, and inside every broker that starts later.
 
-        It replaces the function that was registered under the same `key`.
+        The function replaces any earlier function that was registered under the same `key`.
         """
         self.repeated[key] = function, arguments
         await self.run_on_running_brokers(function, *arguments)
 
     async def end_node(self, node: ControlledNode, *, is_clean: bool) -> None:
-        """Stop or kill a node, and record that this is intended, so that its supervisor does not report a crash."""
+        """Stop or kill a node.
+
+        The node is recorded in `down`, so that its supervisor does not report the exit as a crash.
+        """
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
         await (node.stop() if is_clean else node.kill())
 
@@ -279,7 +287,7 @@ class ControlCall:
             self._deadline_ms = deadline_ms
 
     async def wait_for_metadata(self) -> None:
-        """Wait until all running brokers have applied the metadata that any running node has."""
+        """Wait until all running brokers have caught up with the newest metadata that any running node has applied."""
 
         async def attempt() -> None:
             offsets = await asyncio.gather(*(self.run_on(node, _metadata_offset) for node in self.running))

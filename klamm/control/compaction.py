@@ -93,9 +93,10 @@ def _roll(context: NodeContext, topic: str) -> Work[None]:
 
 
 def _request_passes(context: NodeContext, topic: str) -> None:
-    """Ask the cleaner to compact the topic's logs, once all records in their closed segments are committed.
+    """Ask the cleaner to compact the topic's logs.
 
-    The cleaner skips a segment that has even one record above the high watermark.
+    Raises NotYet until all records in their closed segments are committed, because the cleaner skips a segment that has
+    even one record above the high watermark.
     """
     broker, logs = context.broker, _logs(context, topic)
     for log in logs:

@@ -31,18 +31,25 @@ NOTED_APIS: Final = frozenset(
     {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
 )
 _KEPT_MAX: Final = 10_000
-"""The maximum number of entries in each table: groups, topics per group, and connections.
+"""The maximum number of entries in each table of `ConsumerNotes`.
 
-When a table is full, its oldest entry is dropped.
+It applies to the groups, the topics of one group, and the connections. When a table is full, its oldest entry is
+dropped.
 """
 
 
 class ConsumerNotes:
-    """The subscriptions and group connections seen by one broker, or by the proxy in front of a Kafka broker."""
+    """What one broker has seen of consumers: the subscriptions of each group, and the group of each connection.
+
+    For a Kafka broker, the proxy in front of the broker records these notes.
+    """
 
     def __init__(self) -> None:
         self.topics: dict[str, dict[str | bytes, None]] = {}
-        """Group id -> the names of the topics that members have subscribed to, and the ids of assigned topics."""
+        """Maps a group id to the group's topics.
+
+        A topic is a name if a member has subscribed to it, and an id if it was assigned.
+        """
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
 

@@ -31,8 +31,9 @@ Duration: TypeAlias = "float | str | timedelta"
 Settings: TypeAlias = Mapping[str, str | int | float | bool]
 """Kafka settings by name, such as `{"retention.ms": 1000}`."""
 KeptKind: TypeAlias = Literal["users", "acls", "quotas", "settings"]
-"""The kinds of metadata that a reset can keep. "users" includes delegation tokens. "settings" includes
-feature levels.
+"""The kinds of metadata that a reset can keep.
+
+"users" includes delegation tokens, and "settings" includes feature levels.
 """
 Keep: TypeAlias = Collection[KeptKind] | Literal["all"]
 NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart"]
@@ -82,7 +83,7 @@ class Declaration(NamedTuple):
 
     @property
     def summary(self) -> str:
-        """The first line of the docstring as a phrase, for lists of controls."""
+        """The first line of the method's docstring as a phrase, for lists of controls."""
         line = (self.method.__doc__ or "").partition("\n")[0].removesuffix(".")
         return line[:1].lower() + line[1:]
 

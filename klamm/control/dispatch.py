@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
-"""The extra time for a step that began before the deadline."""
+"""The extra time after a control's deadline in which a step that is already running may finish."""
 
 
 def function_of(name: str) -> Callable[..., Awaitable[Any]]:

@@ -1,8 +1,10 @@
 """The interface through which controls work on an engine other than klamm, which today means Apache Kafka.
 
-Most of a control's functions only send requests, and run on any engine. A function that reads the internals of klamm's
-broker is marked `per_engine`, and names the method of `Engine` that replaces it. mypy checks both sides: that the
-method has the function's signature, and that `klamm.engine.node_context.KafkaNodeContext` implements it.
+Most functions of a control only send requests, so they run on any engine. A function that reads the internals of
+klamm's broker is decorated with `per_engine`, which names the method of `Engine` that replaces the function.
+
+mypy checks that this method has the function's signature, and that `klamm.engine.node_context.KafkaNodeContext`
+implements the method.
 """
 
 from __future__ import annotations
@@ -36,7 +38,10 @@ class Placement(NamedTuple):
 
 
 class PartitionReader(NamedTuple):
-    """A client that reads a partition. `group_id` is None if its connection has not revealed its group."""
+    """A client that reads a partition.
+
+    `group_id` is None if the client's requests on this connection have not named a group.
+    """
 
     client_id: str
     partition: TopicPartition
@@ -44,11 +49,11 @@ class PartitionReader(NamedTuple):
 
 
 class RuleMisses(NamedTuple):
-    """What one broker knows about a fault rule, besides its hits.
+    """What one broker knows about a fault rule, apart from how often the rule was applied.
 
-    - `underway` counts the hits whose request is still being handled.
+    - `underway` counts the requests to which the rule was applied and that are still being handled.
     - `near_misses` describes requests that have one of the rule's APIs, but did not match the rule.
-    - `others` describes requests of other APIs.
+    - `others` describes requests of APIs that the rule does not name.
     """
 
     rule_id: int
@@ -58,14 +63,17 @@ class RuleMisses(NamedTuple):
 
 
 class ConsumerFacts(Protocol):
-    """The attributes of `consumers.ConsumerNotes` that waits read."""
+    """The attributes of `consumers.ConsumerNotes` that the `wait` control reads."""
 
     topics: dict[str, dict[str | bytes, None]]
     groups: dict[Hashable, str]
 
 
 class Engine(Protocol):
-    """The `per_engine` functions of the controls, for one broker. Each is documented where klamm implements it."""
+    """The methods that replace the controls' `per_engine` functions for one broker of another engine.
+
+    Each method is documented at the function that it replaces.
+    """
 
     # -- topics and leaders --
 

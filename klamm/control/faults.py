@@ -1,8 +1,9 @@
-"""The `fault` and `clear` controls, and the wait for a fault rule's hits.
+"""The `fault` and `clear` controls, and the wait until a fault rule has been applied. Each application is a "hit".
 
-The `FaultLedger` in the controlling process owns the rules and their counters. Brokers in the same process share its
-`Rule` objects. A broker in a child process has only copies, so the ledger long-polls it for matching requests and
-counts them. As a result, `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
+The `FaultLedger` in the controlling process owns the rules and their counters. Brokers in the same process share the
+ledger's `Rule` objects. A broker in a child process has only copies, so the ledger long-polls that broker for matching
+requests and counts them itself. As a result, a rule's `times` and `nth` apply to the whole cluster, and the counts
+survive node restarts.
 """
 
 from __future__ import annotations
@@ -36,17 +37,24 @@ from klamm.tuples import NamedTuple
 
 _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000
-"""The number of removed rules whose counts are kept."""
+"""The maximum number of removed fault rules whose counts are still kept."""
 _SHOWN_MAX: Final = 10
 _POLL_MS: Final = 10
 _RESTART_MS: Final = 500
 
 _Candidates = list[tuple[int, frozenset[Item] | None]]
-"""`Candidate` objects with a rule id in place of the rule, for sending between processes."""
+"""The fault rules that match a request, in a form that can be sent between processes.
+
+Each item is like a `Candidate`, but has the rule's id in place of the rule.
+"""
 
 
 async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedRule:
-    """Add a fault rule. Without `times`, it applies once, unless it has `nth` or is a `count` rule."""
+    """Add a fault rule.
+
+    If `times` is not given, the rule applies once. The exceptions are a rule with `nth` and a `count` rule, which have
+    no limit.
+    """
     if isinstance(delay := keys.get("ms"), timedelta) or (isinstance(delay, str) and delay.strip()[-1:].isalpha()):
         keys["ms"] = duration_ms("ms", delay)  # a plain number is already in milliseconds
     try:
@@ -80,7 +88,8 @@ async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
 async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.RuleState:
     """Wait until a rule has been applied `hits` times.
 
-    A hit counts once the fault has happened. For example, a request whose response is lost has been executed by then.
+    A hit counts only after the fault has happened. For example, if a rule loses a response, the broker has already
+    executed the request when this returns.
     """
     ledger = call.cluster.singleton(FaultLedger)
     rule = ledger.rule(fault_id)
@@ -123,12 +132,12 @@ class FaultLedger:
         self.known: dict[int, Rule] = {}
         """All rules by id, including removed ones."""
         self._earlier_hits = Counter[int]()
-        """The hits that each startup rule had before the last reset."""
+        """How often each of the rules given at startup was applied before the last reset, by rule id."""
         self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
         self._counting: dict[int, asyncio.Task[None]] = {}
-        """The counting task of each broker in a child process, by node id."""
+        """The task that counts the matching requests of each broker in a child process, by node id."""
 
     def add(self, rule: Rule, rule_id: int | None = None) -> None:
         rule.id = rule_id or next(self._ids)
@@ -174,9 +183,9 @@ class FaultLedger:
                     self._start_counting(cluster, node)
 
     def _start_counting(self, cluster: ControlledCluster, node: ControlledNode) -> None:
-        """Start the task that counts a broker's hits.
+        """Start the task that counts a broker's matching requests.
 
-        The task is restarted if it fails, because matching requests wait until it has counted them.
+        The task is restarted if it fails, because the broker holds each matching request until the task has counted it.
         """
         restart = partial(self._start_counting, cluster, node)
         self._counting[node.serving.node_id] = spawn(
@@ -203,9 +212,9 @@ class FaultLedger:
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
     async def collect_misses(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
-        """Collect the requests that did not match these rules, for `describe`.
+        """Collect the requests that did not match the `chosen` rules, so that `describe` can list them.
 
-        Return the number of hits still in progress.
+        Returns the number of requests that did match and are still being handled.
         """
         underway = 0
         for rows in await cluster.run_on_running_brokers(_rule_misses, [rule.id for rule in chosen]):
@@ -217,16 +226,16 @@ class FaultLedger:
         return underway
 
     async def describe_since(self, cluster: ControlledCluster, time_ms: int) -> list[results.RuleState]:
-        """Describe the rules that have been active at any time since `time_ms` and since the last reset."""
+        """Describe the rules that have been active at any time after both `time_ms` and the last reset."""
         await self.collect_misses(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
         return [self.describe(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
 
     def describe(self, rule: Rule) -> results.RuleState:
-        """Describe a rule and its hits.
+        """Describe a rule and how often it was applied.
 
-        The field `saw` lists requests that the rule did not match. Requests of other APIs are listed only if there are
-        none of the rule's own APIs.
+        The field `saw` lists requests that the rule did not match. These are requests of the APIs that the rule names.
+        Only if there were no such requests does it list requests of other APIs.
         """
         near_misses, others = self._misses.get(rule.id, ({}, {}))
         saw = list(near_misses or others)[:_SHOWN_MAX]
@@ -262,7 +271,9 @@ class _Decision(NamedTuple):
 
 
 class _Undecided:
-    """In a child process, the requests that wait for the ledger to decide which rules apply to them."""
+    """The requests of a broker in a child process that wait for the `FaultLedger` to decide which rules
+    apply to them.
+    """
 
     def __init__(self, _: object) -> None:
         self.unsent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
@@ -281,7 +292,10 @@ class _Undecided:
 
 @per_engine(lambda engine: engine.install_rules)
 def _install_rules(context: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
-    """Install the rules in a broker. Return True if the broker is in a child process, and so has only copies."""
+    """Install the rules in a broker.
+
+    Return True if the broker is in a child process, and so has only copies of the rules.
+    """
     faults, is_child = faults_of(context.broker), os.getpid() != owner_pid
     if is_child:
         undecided, installed = context.singleton(_Undecided), {rule.id: rule for rule in faults.rules}
@@ -295,7 +309,10 @@ def _install_rules(context: NodeContext, active: Sequence[Rule], owner_pid: int)
 
 
 def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
-    """Apply the ledger's decisions to the previous requests, then wait for new matching requests and return them."""
+    """Apply the ledger's `decisions` to the requests that the previous call returned.
+
+    Then wait until further requests match a rule, and return the matching rules of each request.
+    """
     undecided = context.singleton(_Undecided)
     for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
         by_id = {rule.id: rule for rule, _ in candidates}

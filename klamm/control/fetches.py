@@ -1,4 +1,4 @@
-"""Tracks which consumers fetch which partitions. It is active only during a wait for a group."""
+"""Tracks which consumers fetch which partitions. Tracking is on only while a `wait` control waits for a group."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 
 class FetchTracker:
-    """A request `Observer` that records fetches.
+    """A request `Observer` that records Fetch requests.
 
-    They are recorded by client id and connection, because a Fetch request does not name its group.
+    It records them by client id and connection, because a Fetch request does not name its group.
     """
 
     def __init__(self, broker: Broker) -> None:

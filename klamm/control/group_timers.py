@@ -33,7 +33,10 @@ class _Shard:
         return [(group_id, member_id) for group_id, group in self._groups.items() for member_id in group.members]
 
     def is_alive(self, member: MemberKey) -> bool | None:
-        """Return whether the member is alive, or None if it has sent no request to this coordinator."""
+        """Return whether the member is alive.
+
+        Returns None if that is unknown, because the member has sent no request to this coordinator.
+        """
         if member in self._waiting:
             return True
         is_alive, group = self._tracker.is_alive(member, self._loaded_ms), self._groups.get(member[0])

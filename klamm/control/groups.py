@@ -125,7 +125,10 @@ def expel_members(context: NodeContext, group_id: str, client_id: str) -> Work[l
 
 
 def remove_members(context: NodeContext, group_id: str, client_id: str = "*") -> list[results.Member]:
-    """Remove the matching members without waiting, so that no member can join between two removals."""
+    """Remove the members whose client id matches the pattern, and return them.
+
+    This does not wait for the commit, so that no member can join between two removals.
+    """
     group = group_of(context, group_id)
     if isinstance(group, ClassicGroup) and client_id == "*":
         for member_id in list(group.rebalance.pending_join):  # member ids that were issued but have not joined yet

@@ -76,9 +76,9 @@ class ControlPort:
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
         self._admitted: set[bytes] = set()
-        """Hashes of the credentials that a broker has accepted.
+        """The hashes of the credentials that a broker has accepted.
 
-        These credentials still work while no broker is running.
+        They are remembered so that these credentials still work while no broker is running.
         """
 
     async def open(self, address: Address) -> str:
@@ -198,7 +198,7 @@ def _not_allowed(message: str, allowed: str) -> Response:
 def _is_protected(config: BrokerConfig) -> bool:
     """Return whether the control port refuses anonymous clients.
 
-    It does not with `--secure acl` alone, because anonymous clients are then super users.
+    For example, the result is False for `--secure acl` alone, because anonymous clients are super users there.
     """
     rules = authorizer_settings(config.static)
     refuses_anonymous = rules is not None and ANONYMOUS not in rules.super_users and not rules.allows_without_rules

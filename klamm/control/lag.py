@@ -80,11 +80,13 @@ def _ongoing_producers() -> Operation[set[int]]:
 
 
 def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:
-    """Count the records from `offset` to `end` that are committed, or may be.
+    """Count the records from `offset` to `end` that are committed, or may be committed.
 
-    EndTxn returns before its markers are written. So a transaction without a marker counts as committed, unless its
-    coordinator has listed the producer as `ongoing`. Earlier transactions of an ongoing producer do have their markers,
-    possibly beyond `end`, so the search for markers continues to the end of the log.
+    A transaction without a marker counts as committed, because EndTxn returns before the markers are written. The
+    exception is a transaction whose producer the coordinator has listed as `ongoing`.
+
+    An ongoing producer can also have earlier, finished transactions whose markers lie beyond `end`. So the search for
+    markers continues to the end of the log.
     """
     count, undecided = 0, Counter[int]()
     while offset < end or undecided:

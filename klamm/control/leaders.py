@@ -88,8 +88,8 @@ def _placement(context: NodeContext, partition: TopicPartition) -> Work[Placemen
 def _new_replicas(context: NodeContext, partition: TopicPartition, to: int | None) -> Work[list[int]]:
     """Return the partition's new replica list.
 
-    The new leader comes first, or the preferred leader election would move the leadership back. If the new leader is
-    not a replica yet, it replaces the current leader.
+    The new leader comes first, because otherwise the preferred leader election would move the leadership back. If the
+    new leader is not a replica yet, it replaces the current leader.
     """
     live, _ = yield from _broker_ids(context)
     placement = yield from _placement(context, partition)

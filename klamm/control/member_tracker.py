@@ -28,7 +28,10 @@ _USUAL_INTERVAL_MS: Final = 3000
 """The default heartbeat interval of classic members in all common clients."""
 _LATE_MS: Final = 1000
 SILENCE_MS: Final = _USUAL_INTERVAL_MS + _LATE_MS
-"""The time after which a silent member is assumed to be dead. A live member finds a new coordinator sooner."""
+"""The time after which a silent group member is assumed to be dead.
+
+It is longer than the time that a live member needs to find a new coordinator.
+"""
 _KEPT_MIN: Final = 1000
 
 
@@ -55,7 +58,7 @@ class MemberTracker:
         Each maps to the monotonic time at which its next heartbeat is overdue.
         """
         self._refused: dict[MemberKey, str | None] = {}
-        """The expelled members that have received an error but have not rejoined, with their client ids."""
+        """Maps each expelled member that has received an error response, but has not rejoined yet, to its client id."""
         self._pending: dict[Connection, RequestCall] = {}
 
     def is_connected(self, member: MemberKey) -> bool | None:
@@ -69,7 +72,10 @@ class MemberTracker:
         return {(request.group_id, request.member_id) for request in requests if request is not None}
 
     def is_alive(self, member: MemberKey, since_ms: float) -> bool | None:
-        """Return whether the member is connected and has not left, or None if it has been silent since `since_ms`."""
+        """Return whether the member is connected and has not left its group.
+
+        Returns None if that is unknown, because the member has sent no request since `since_ms`.
+        """
         heard = self._heard.get(member)
         return None if heard is None or heard.at_ms < since_ms else _is_open(heard.connection) and not heard.has_left
 
@@ -124,10 +130,11 @@ class MemberTracker:
         self._unaware[member] = self._due_ms(member)
 
     def unaware(self, held_ms: float) -> list[MemberKey]:
-        """Return the expelled members that have not given up their partitions yet, unless their heartbeat is overdue.
+        """Return the expelled members that have not given up their partitions yet.
 
-        A member notices its removal with its next heartbeat, and some clients keep fetching until the application
-        polls. Each member's deadline is extended by `held_ms`, the time for which a control has paused client requests.
+        Members whose heartbeat is overdue are omitted. A member notices its removal with its next heartbeat, and some
+        clients keep fetching until the application polls. `held_ms` is the time for which a control has paused client
+        requests, and is added to each member's deadline.
         """
         now_ms, waiting = self._clock.monotonic_ms(), self.waiting()
         self._unaware = {

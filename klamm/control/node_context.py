@@ -24,7 +24,10 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 CLIENT_ID: Final = "klamm-node-control"
-"""The client id of the requests that controls send. It marks a request as a node's own, so no fault rule applies."""
+"""The client id of the requests that controls send.
+
+The broker treats requests with this id as its own, and so applies no fault rules to them.
+"""
 _REQUEST_MS: Final = 10_000
 
 

@@ -83,7 +83,10 @@ def _copy(data: bytes | None) -> bytes | None:
 
 
 def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
-    """Return a reader of the committed records from `positions` to the partitions' current last stable offsets."""
+    """Return a reader for the committed records of partitions.
+
+    It starts at `positions`, and ends at the current last stable offsets.
+    """
     ranges = yield from log_ranges(positions, is_committed=True)
     starts = {partition: max(positions[partition], start) for partition, (start, _) in ranges.items()}
     return Reader(starts, {partition: end for partition, (_, end) in ranges.items()}, is_committed=True)

@@ -36,7 +36,10 @@ _TITLES: Final = {"errors": "requests with errors", "events": "events of groups"
 
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
-    """Report what happened after `since`, in ms since the epoch. A node's entries are lost when it stops."""
+    """Report what happened after the time `since`, in ms since the epoch.
+
+    A node's entries are lost when the node stops.
+    """
     since = since or 0
     seen = await call.cluster.run_on_running_brokers(_report_rows, since)
     result: dict[str, Any] = {}
@@ -78,7 +81,7 @@ async def begin_report(call: ControlCall) -> None:
 
 
 def _without_repetitions(rows: list[ReportRow]) -> list[ReportRow]:
-    """Merge rows that have the same text: keep only the last one, and add a `count` to it."""
+    """Merge rows that have the same text. Only the last such row is kept, and its `count` says how many there were."""
     last: dict[str, ReportRow] = {}
     for row in rows:
         last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
@@ -145,7 +148,10 @@ _WARNINGS: Final = _Warnings()
 
 
 class _Failures:
-    """Collects a broker's latest client requests with errors. The report omits warnings from before `began_ms`."""
+    """Collects a broker's latest client requests that had errors.
+
+    `began_ms` is the time when collecting began. The report omits warnings from before that time.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names

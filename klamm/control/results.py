@@ -20,7 +20,7 @@ class Record(NamedTuple):
 
 
 class Deletion(TypedDict):
-    """What was deleted. `deleted` has the names by kind, such as "topics"; `text` says it in a sentence."""
+    """What was deleted. `deleted` lists the names by kind, such as "topics". `text` summarizes them in a sentence."""
 
     cluster_id: str
     deleted: dict[str, list[str]]
@@ -87,8 +87,8 @@ class RecordCount(TypedDict):
 class RuleState(TypedDict):
     """A fault rule and how often it was applied.
 
-    A reset re-arms the rules that were given at startup, and moves their `hits` to `hits_before_reset`. `saw`
-    describes requests that the rule did not match.
+    A reset makes the rules that were given at startup apply afresh, and moves their `hits` to `hits_before_reset`.
+    `saw` describes requests that the rule did not match.
     """
 
     id: int
@@ -141,7 +141,10 @@ class ReportEntry(TypedDict):
 
 
 class Report(TypedDict):
-    """What the brokers have seen. `text` has all of it, formatted for people."""
+    """The recent errors, group events, warnings and fault rules of the brokers.
+
+    `text` has all of them, formatted for people.
+    """
 
     errors: list[ReportEntry]
     events: list[ReportEntry]

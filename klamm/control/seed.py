@@ -15,7 +15,7 @@ _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
 
 class NewTopic(NamedTuple):
-    """A topic to create. -1 selects the broker's default."""
+    """A topic to create. If `partitions` or `replication_factor` is -1, the broker's default applies."""
 
     name: str
     partitions: int = -1
@@ -27,7 +27,8 @@ class Seed(NamedTuple):
     """The initial content of a cluster.
 
     `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
-    uses a schema stays a dict, as for `klamm produce --json`, because it can only be encoded once the schema exists.
+    uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be encoded once the
+    schema is registered.
     """
 
     topics: Sequence[NewTopic] = ()

@@ -63,7 +63,10 @@ def _partition_count(context: NodeContext, name: str) -> Work[int]:
 
 @per_engine(lambda engine: engine.may_grow)
 def _may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
-    """Return whether the quorum has voters that were started elsewhere. If so, more brokers may be starting too."""
+    """Return whether more brokers may still be starting.
+
+    That is assumed if the quorum has voters that are not in `own_nodes`, and so were started elsewhere.
+    """
     yield
     return not set(context.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
 

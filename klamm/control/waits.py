@@ -33,7 +33,7 @@ from klamm.tuples import NamedTuple
 
 _KINDS: Final = "group [members] [topic], group lag [topic], topic [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000
-"""How many records beyond the allowed lag are counted in one partition before counting stops."""
+"""The number of records beyond the allowed lag after which a wait stops counting in a partition."""
 
 
 async def wait(
@@ -72,7 +72,7 @@ async def _existing(attempt: Awaitable[results.GroupLag]) -> results.GroupLag:
 
 
 async def _partitions_anywhere(call: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
-    """Return the partitions of these topics that any broker knows, because some brokers may have stale metadata."""
+    """Return all partitions of these topics. Every broker is asked, because some brokers may have stale metadata."""
     return set().union(*await call.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
 
 
@@ -110,8 +110,8 @@ def _subscribed(context: NodeContext, group_id: str) -> Work[set[TopicPartition]
 class _Stable(NamedTuple):
     """A stable group, as its coordinator sees it.
 
-    `unplaced` has the (client id, partition) pairs without a valid committed offset. `awaited` has the partitions that
-    the wait requires the members to own. All of these partitions are assigned.
+    - `unplaced` has the (client id, partition) pairs for the assigned partitions that have no valid committed offset.
+    - `awaited` has the partitions that the wait requires the members to own. All of them are assigned.
     """
 
     state: results.GroupState
@@ -177,10 +177,12 @@ def _not_fetched(
     fetched: Counter[PartitionReader],
     readers: Counter[PartitionReader],
 ) -> tuple[set[TopicPartition], set[str]]:
-    """Return the partitions that the group may not have fetched, and the other groups that make this ambiguous.
+    """Return the partitions that the group may not have fetched yet, and the other groups that may have fetched them
+    instead.
 
     If a connection's group is unknown, its fetch could come from a member of any group that has the same client id and
-    partition. Such fetches count for this group only if there are enough of them for all those members.
+    partition. Such fetches count for this group only if there are more of them than the other groups' members can
+    account for.
     """
     others: dict[tuple[str, TopicPartition], Counter[str]] = {key: Counter() for key in unplaced}
     for reader, count in readers.items():
@@ -273,7 +275,10 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 @per_engine(lambda engine: engine.readers)
 def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[PartitionReader]]:
-    """Count the connected members of this broker's groups whose (client id, assigned partition) pair is in `keys`."""
+    """Count the connected members of this broker's groups by client id, assigned partition and group.
+
+    Only the (client id, partition) pairs in `keys` are counted.
+    """
     readers, clients = Counter[PartitionReader](), {key[0] for key in keys}
     for group in [group for shard in context.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):

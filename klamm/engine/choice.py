@@ -19,9 +19,10 @@ NO_FAULTS_IN_TLS: Final = "fault rules are not offered with Kafka and TLS: the p
 
 
 class KafkaChoice(NamedTuple):
-    """The Kafka that a test asks for. `release` is as the user wrote it, and `home` is an installation directory.
+    """The Kafka that a test asks for.
 
-    Both are empty if they were not given.
+    `release` is the Kafka version as the user wrote it, and `home` is the directory of a Kafka installation. Each is
+    empty if it was not given.
     """
 
     release: str = ""
@@ -30,7 +31,7 @@ class KafkaChoice(NamedTuple):
 
 
 def merged(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge engine arguments with their defaults.
+    """Merge the arguments `engine`, `provider` and `kafka_home` with their defaults.
 
     If either `provider` or `kafka_home` is given, the defaults of both are ignored.
     """

@@ -1,7 +1,7 @@
 """Runs all Kafka nodes of a cluster in one apache/kafka container, which testcontainers starts.
 
-Only the image's Java, jars and shell are used. So a node is formatted and started as it would be on the host, and the
-nodes reach each other over loopback. Paths and ports are the same inside and outside the container.
+Only the image's Java, jars and shell are used, not its startup scripts. So a node is formatted and started as it would
+be on the host. The nodes reach each other over loopback. Paths and ports are the same inside and outside the container.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ IMAGE: Final = "apache/kafka"
 _JARS: Final = Path("/opt/kafka/libs/*")
 _LOOPBACK: Final = "127.0.0.1"
 _UNTIL_ABANDONED: Final = 'while rm "$0"; do sleep 10; done'
-"""The container's main process, which deletes a file every 10 seconds and exits when the file is missing.
+"""The shell command that is the container's main process.
 
-klamm keeps recreating the file, so the container cannot outlive klamm.
+It deletes a file every 10 seconds, and exits if the file is missing. klamm keeps recreating the file while it runs, so
+the container cannot outlive klamm.
 """
 _RENEW_S: Final = 1.0
 _LOGGED: Final = 'echo $$ > "$0.pid"; exec "$@" >> "$0" 2>&1'
@@ -118,7 +119,7 @@ class Container(Machine):
     def settings(self, given: Mapping[str, str]) -> Mapping[str, str]:
         """Return the settings with the listeners bound to all interfaces.
 
-        A published port cannot reach a listener on the container's loopback interface.
+        This is needed because a published port cannot reach a listener on the container's loopback interface.
         """
         advertised = given["listeners"].split(",")
         if not releases.has_dynamic_quorum(self.installation.release):

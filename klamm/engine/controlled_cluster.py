@@ -29,7 +29,7 @@ UNSUPPORTED: Final = {
     "rebalance": "it has no request for that",
     "events": "it does not show the history of a group",
 }
-"""The controls that Kafka does not support, with the reason."""
+"""Maps each control that does not work with Kafka to the reason, for the error message."""
 _BEGIN_S: Final = 30.0
 _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
 _RATE: Final = "producer_byte_rate"
@@ -38,8 +38,8 @@ _RATE: Final = "producer_byte_rate"
 class ControlledKafka(ControlledCluster):
     """The `ControlledCluster` for Apache Kafka nodes.
 
-    With `is_encrypted`, the fault proxies cannot read requests. The `report` control omits everything before
-    `began_ms`.
+    If `is_encrypted` is set, clients use TLS, so the fault proxies cannot read their requests. `began_ms` is the time
+    from which the `report` control lists entries.
     """
 
     may_have_children = False
@@ -65,7 +65,9 @@ class ControlledKafka(ControlledCluster):
         return _KafkaCall(self, timeout_s)
 
     async def start_observing(self) -> None:
-        """Create the users, and remember the state at startup."""
+        """Start recording consumers and errors, create the SCRAM test users if there are any, and remember the state
+        for `reset`.
+        """
         call = self.new_call(_BEGIN_S)
         await watch_consumers(call)
         await begin_report(call)
@@ -79,8 +81,8 @@ class _KafkaCall(ControlCall):
     async def wait_for_metadata(self) -> None:
         """Wait until all brokers have applied the latest metadata.
 
-        Kafka does not expose a broker's metadata offset, so this sets a quota as a marker and then removes it. Once a
-        broker shows the removal, it has completely applied the marker and all earlier changes.
+        Kafka does not expose a broker's metadata offset, so this sets a quota as a marker and then removes the quota.
+        Once a broker shows the removal, that broker has completely applied the marker and all earlier changes.
         """
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):

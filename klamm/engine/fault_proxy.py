@@ -45,7 +45,8 @@ class _AdvertisedProxy(Proxy):
 class FaultProxy:
     """Runs the proxy of one broker, and watches its traffic as a `Watcher`.
 
-    All brokers share the topic id lookup `names`. Times are on the monotonic clock.
+    `names` maps topic ids to topic names, and is shared by the proxies of all brokers. All times are on the monotonic
+    clock.
     """
 
     def __init__(self, node_id: int, port: int, broker_port: int, clock: Clock, names: TopicNames) -> None:
@@ -95,7 +96,9 @@ class FaultProxy:
         return member in self._members
 
     def fetched_since(self, time_ms: int) -> Counter[PartitionReader]:
-        """Count the open connections that have fetched each partition."""
+        """Count, for each partition, the open connections whose last Fetch included it and was sent at or after
+        `time_ms`.
+        """
         return Counter(
             PartitionReader(client_id, partition, self.consumers.groups.get(link_id))
             for link_id, (client_id, partitions, at_ms) in self._fetches.items()

@@ -47,7 +47,10 @@ class Installation:
 
     @classmethod
     def of_release(cls, release: str = KAFKA_VERSION) -> Installation:
-        """Use a release such as "4.1" or "4.1.2" from the cache. Maven downloads it on first use. Raises ValueError."""
+        """Return the installation of a release such as "4.1" or "4.1.2" from the cache. Raises ValueError.
+
+        Maven downloads the release on first use.
+        """
         version = releases.version_of(release)
         java = java_for(version)
         try:
@@ -88,9 +91,10 @@ def _jar_set(version: str) -> tuple[str, bytes]:
 
 
 def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **levels: str) -> str:
-    """Return a log4j configuration that logs to `target`, SYSTEM_OUT or SYSTEM_ERR.
+    """Return a log4j configuration that logs to `target`, which is SYSTEM_OUT or SYSTEM_ERR.
 
-    `levels` sets single loggers, with underscores for dots: `org_apache_kafka="warn"`.
+    `levels` sets the levels of individual loggers. Write their names with underscores for dots:
+    `org_apache_kafka="warn"`.
     """
     pattern = "[%d] %p %m (%c)%n"
     if releases.has_log4j2(release):

@@ -88,9 +88,10 @@ class _Process(KafkaProcess):
 
 
 class KafkaNode:
-    """One Kafka node. Set `machine` before starting it.
+    """One Kafka node. The caller must set `machine` before starting it.
 
-    `fault_proxy` is its fault proxy, or None for a controller. The proxy accepts clients once the node `is_open`.
+    `fault_proxy` is the proxy in front of the broker, or None for a controller. The proxy accepts clients once
+    `is_open` is set.
     """
 
     machine: Machine

@@ -1,7 +1,7 @@
 """The counterpart of `NodeContext` for Kafka. It sends requests to a broker, and reads what the proxies recorded.
 
-A control's functions run unchanged if they use only `run`. Those that read klamm's internals are marked `per_engine`,
-and are replaced by the methods of `Engine` here.
+A control's function runs unchanged on Kafka if it uses only `context.run`. Functions that read klamm's internals are
+marked `per_engine`, and are replaced by the `Engine` methods in this module.
 """
 
 from __future__ import annotations
@@ -54,9 +54,9 @@ _REQUEST_S: Final = 10.0
 _RETRY_S: Final = 2.0
 """How long the client retries an operation. The time is short, because controls retry their whole attempt."""
 _UNSEEN_FETCH_S: Final = 1.0
-"""The time after a group becomes stable at which its members are assumed to have fetched.
+"""How long after a group becomes stable its members are assumed to have fetched.
 
-It applies only with TLS, where the proxy cannot see the fetches.
+This guess is used only if clients use TLS, because the proxy then cannot see their fetches.
 """
 _LEAVE_EPOCH: Final = -1
 _FIND_ONE_KEY: Final = 3
@@ -167,7 +167,10 @@ class KafkaNodeContext(Engine):
     # -- topics and leaders --
 
     def is_automatic(self, name: str) -> Work[bool]:
-        """Guess whether a client auto-created the topic. Kafka does not tell, but such a topic has no configs."""
+        """Guess whether a client auto-created the topic.
+
+        Kafka does not report that, so a topic counts as auto-created if it has no config overrides.
+        """
         listed = yield from self.run(topics.list_topics([name]))
         yield from self.run(topics.add_config(listed))
         return not listed[0].config
@@ -301,7 +304,10 @@ class KafkaNodeContext(Engine):
         yield
 
     def rule_counts(self) -> list[tuple[int, int]]:
-        """Return no counts, because clients cannot connect before the rules are installed."""
+        """Return no hit counts for the fault rules given at startup.
+
+        There can be no hits yet, because clients cannot connect before the rules are installed.
+        """
         return []
 
     def rule_misses(self, rule_ids: Sequence[int]) -> list[RuleMisses]:
@@ -345,7 +351,10 @@ def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[Topi
 
 
 def remove_members(group: groups.Group, members: Sequence[groups.Member]) -> Operation[None]:
-    """Send leave requests on behalf of the members. They notice with their next heartbeat."""
+    """Remove members from a group by sending leave requests on their behalf.
+
+    Each member notices with its next heartbeat.
+    """
     rows = [LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in members]
     requests: list[Any] = [LeaveGroupRequest(group_id=group.group_id, members=rows)] if rows else []
     if group.type != groups.CLASSIC:

@@ -37,10 +37,10 @@ _QUICK_GROUPS: Final = {
     f"group.{kind}.": {f"group.{kind}.{name}.interval.ms": "200" for name in ("heartbeat", "min.heartbeat")}
     for kind in ("consumer", "share", "streams")
 }
-"""Group heartbeat intervals that are shorter than Kafka's defaults, by setting prefix.
+"""Group heartbeat intervals that are shorter than Kafka's defaults, grouped by the prefix of the setting's name.
 
-Unlike `_QUICK`, they apply only in the test profile. Settings with the same prefix constrain each other, so both tables
-skip a prefix if the user has set any of its timers.
+Unlike the settings in `_QUICK`, they apply only in the test profile. In both tables, a whole group is skipped if the
+user has set any interval or timeout with that prefix, because such settings constrain each other.
 """
 _TIMERS: Final = ("interval.ms", "timeout.ms")
 
@@ -62,9 +62,9 @@ class KafkaPlan(NamedTuple):
 
 
 def plan_kafka(spec: ClusterSpec, ports: Ports, hidden: Ports, directory: Path) -> tuple[ClusterPlan, list[KafkaPlan]]:
-    """Plan the Kafka nodes. The proxies' ports are reserved in `ports`, and Kafka's own in `hidden`.
+    """Plan the Kafka nodes. Raises ValueError or OSError.
 
-    Raises ValueError or OSError.
+    The proxies' ports are reserved in `ports`, and the ports on which Kafka itself listens are reserved in `hidden`.
     """
     refuse_reserved(spec.settings)
     ids = node_ids(spec.brokers or 1, spec.controllers)

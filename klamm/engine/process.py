@@ -78,7 +78,7 @@ class ServerProcess(ABC):
 
     @property
     def is_running(self) -> bool:
-        """Whether the process was started and has not been stopped. It may have crashed: see `has_died`."""
+        """Whether the process was started and has not been stopped. This stays True after a crash: see `has_died`."""
         return self._process is not None
 
     @property
@@ -92,8 +92,9 @@ class ServerProcess(ABC):
         self.await_ready()
 
     def launch(self) -> None:
-        """Start the process without waiting until it serves, because a node cannot become ready before the others have
-        started.
+        """Start the process without waiting until it serves.
+
+        A cluster's nodes must be started this way, because none can become ready before the others have started.
         """
         if self._process is not None:
             raise RuntimeError(f"{self.name} is running already")
@@ -186,7 +187,7 @@ class KafkaProcess(ServerProcess):
     def machine(self) -> Machine: ...
 
     def allow_key_set(self, url: str) -> None:
-        """Allow Kafka to fetch a JWKS from `url`. It refuses URLs that are not listed in a system property."""
+        """Allow Kafka to fetch a JWKS from `url`. Kafka refuses any URL that is not listed in a JVM system property."""
         self._jvm_options += (f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}",)
 
     def _java(self, main_class: str, *arguments: str) -> list[str]:
@@ -237,7 +238,7 @@ class KafkaProcess(ServerProcess):
 
 
 class _Archiving(KafkaProcess):
-    """A throwaway node that writes a class data sharing archive when it stops."""
+    """A throwaway node that writes a JVM class data sharing archive when it stops."""
 
     def __init__(self, installation: Installation, archive: Path, port: int, controller_port: int) -> None:
         super().__init__(archive.parent)

@@ -16,7 +16,7 @@ VERSIONS: Final = {
     "3.9": "3.9.1",
     "3.7": "3.7.2",
 }
-"""The patch version of each release that klamm is tested with."""
+"""Maps each Kafka release, such as "4.3", to the patch version that klamm is tested with."""
 _OLDEST: Final = (3, 3)
 """The first release in which KRaft is ready for production."""
 

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 _CLIENT_METRICS, _GROUP = 16, 32
 _OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
-"""The DescribeConfigs source that marks a config as set on the resource itself, by resource type."""
+"""Maps a config resource type to the DescribeConfigs source code of the configs that are set on the resource itself."""
 _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _TRANSACTION_MS: Final = 1
@@ -49,7 +49,7 @@ _REJOIN_MS: Final = 6000
 It is a second more than Kafka's default heartbeat interval for consumer groups.
 """
 _PARTS: Final = {"users": ("users", "tokens"), "acls": ("acls",), "quotas": ("quotas",), "settings": ("configs",)}
-"""The fields of `_State` that each item of `keep` stands for."""
+"""Maps each allowed item of the reset's `keep` argument to the fields of `_State` that it keeps."""
 
 
 class _State(NamedTuple):
@@ -66,11 +66,17 @@ class _Baseline:
     state: _State
     features: Mapping[str, int]
     has_users: bool
-    """Whether the cluster has the SCRAM users of `secure`. Their passwords are known, so a reset can recreate them."""
+    """Whether the cluster has the SCRAM test users that the `secure` option creates.
+
+    Their passwords are known, so a reset can recreate them.
+    """
 
 
 async def remember(call: ControlCall, *, has_users: bool) -> None:
-    """Create the SCRAM users of `secure`, and remember the cluster's state at startup."""
+    """Remember the cluster's state at startup.
+
+    If `has_users` is set, first create the SCRAM test users of the `secure` option.
+    """
     baseline = call.cluster.singleton(_Baseline)
     baseline.has_users = has_users
     if has_users:
@@ -125,7 +131,7 @@ def _result(context: NodeContext, operation: Operation[Any]) -> Work[Any]:
 
 
 def _if_on(operation: Operation[Any]) -> Operation[Any]:
-    """Run an operation, and return an empty result if the cluster has that feature switched off."""
+    """Run an operation, and return an empty result if it needs a feature that is disabled in the cluster."""
     try:
         return (yield from operation)
     except KafkaError as error:
@@ -240,10 +246,11 @@ def _create_topics(counts: Mapping[str, int]) -> Operation[None]:
 
 
 def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
-    """Remove the members of each group that is not in `expelled` yet, and store their number there.
+    """Remove the members of each group that is not in `expelled` yet, and store the group's member count in `expelled`.
 
-    A group that had members is not deleted yet, because a KIP-848 consumer treats GROUP_ID_NOT_FOUND in a heartbeat
-    response as fatal. The group's offsets have already been deleted with their topics.
+    Empty groups are deleted. A group that had members is not deleted yet, because a KIP-848 consumer treats
+    GROUP_ID_NOT_FOUND in a heartbeat response as fatal. The group's offsets have already been deleted with their
+    topics.
     """
     for listed in (yield from groups.list_groups()):
         if listed.group_id not in expelled:
@@ -272,7 +279,10 @@ def _unless_gone_or_in_use() -> Iterator[None]:
 
 
 def _check_back(expelled: Mapping[str, int]) -> Operation[None]:
-    """Raise NotYet until the expelled members have rejoined. Until then, they keep reading from their old positions."""
+    """Raise NotYet until the expelled members have rejoined.
+
+    The reset waits for this because the members keep reading from their old positions until they rejoin.
+    """
     for group_id, count in expelled.items():
         members: list[groups.Member] = []
         with contextlib.suppress(KafkaError):

@@ -121,7 +121,10 @@ class KafkaRunner(Runner):
             node.machine = self._machine
 
     async def stop(self) -> None:
-        """Stop the nodes, with a time limit: the last combined node can wait forever for a quorum."""
+        """Stop the nodes, with a time limit.
+
+        The limit is needed because the last node that is both broker and controller can wait forever for a quorum.
+        """
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(super().stop(), _STOP_S)
 

@@ -1,8 +1,8 @@
 """Cordons joining and leaving brokers, so that no new topics are placed on them (KIP-1066).
 
-Until partitions move, the user can abort and stop the new nodes, so no partition may depend on these nodes. The ids of
-the joining nodes are recorded in the cluster-wide default configs, because a node that is down cannot report which
-software it runs.
+The new nodes are cordoned because the user can still abort and stop them until partitions begin to move, so no
+partition may depend on them before that. Their ids are recorded in the cluster-wide default configs, because a node
+that is down cannot report which software it runs.
 """
 
 from __future__ import annotations

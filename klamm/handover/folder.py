@@ -67,7 +67,7 @@ def node_of(
 def write(target: TargetCluster, options: HandOverOptions) -> None:
     """Write the hand-over directory. Raises ValueError or OSError.
 
-    If the process is killed meanwhile, `read` finds either all nodes or none.
+    If the process is killed while writing, a later `read` finds either all nodes or none.
     """
     if read(options, target.cluster_id):
         raise ValueError(f"{options.directory} has the files of an earlier run")
@@ -116,7 +116,10 @@ def read(options: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
 
 
 def _reject_conflicting_options(nodes: list[NewNode], options: HandOverOptions) -> None:
-    """Raise ValueError if an option contradicts the existing node files, because it would be silently ignored."""
+    """Raise ValueError if a command-line option contradicts the node files of an earlier run.
+
+    The files take precedence, so the option would otherwise be silently ignored.
+    """
     brokers = sum(bool(node.address) for node in nodes)
     is_met = {
         "--brokers": options.brokers in (None, brokers),
@@ -135,7 +138,10 @@ def _reject_conflicting_options(nodes: list[NewNode], options: HandOverOptions) 
 
 
 def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
-    """Return an old node's `server.properties` if an earlier hand-over created the node on this machine, else {}."""
+    """Return the `server.properties` of an old node that an earlier hand-over created on this machine.
+
+    Returns {} for any other node.
+    """
     folder = Path(log_dir).parent
     with contextlib.suppress(OSError):
         if json_object((folder.parent / _INDEX).read_bytes()).get("cluster_id") == cluster_id:

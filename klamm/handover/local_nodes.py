@@ -38,7 +38,10 @@ def commands(node: NewNode, options: HandOverOptions, cluster_id: str) -> list[s
 
 
 def missing_programs(options: HandOverOptions) -> list[str]:
-    """Return an error message if this machine lacks a program that `ensure_running` needs. Downloads nothing."""
+    """Check that this machine has the programs that `ensure_running` needs.
+
+    Returns a list with an error message if one is missing, and otherwise []. This check downloads nothing.
+    """
     if options.engine != KAFKA or options.installation is not None:
         return []
     try:
@@ -77,7 +80,7 @@ def ensure_running(node: NewNode, options: HandOverOptions, cluster_id: str) -> 
 def failure(node: NewNode) -> str | None:
     """Return why the node has exited, according to its log.
 
-    Returns None if it is running or `ensure_running` never started it.
+    Returns None if the node is running, or if `ensure_running` never started it.
     """
     log = node.config.parent / _LOG
     if not log.exists() or detached.is_running(log):

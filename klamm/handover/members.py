@@ -42,8 +42,8 @@ def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[i
     """Return the software of each node that responds. Raises KafkaError.
 
     klamm identifies itself in ApiVersions, but only since version 0.2. To tell Kafka from an older klamm, this checks
-    whether a broker has Kafka's loggers. A dedicated controller cannot be asked for its loggers, so it counts as Kafka
-    unless one of the brokers runs an older klamm.
+    whether a broker lists Kafka's loggers. A dedicated controller cannot be asked for its loggers, so it counts as
+    Kafka unless one of the brokers runs an older klamm.
     """
     responses = {}
     for node in state.nodes:
@@ -100,7 +100,7 @@ def feature_levels() -> Operation[dict[str, int]]:
 
 
 def default_settings() -> Operation[dict[str, str | None]]:
-    """Return the cluster-wide dynamic broker configs, in which a hand-over also stores its markers."""
+    """Return the cluster-wide dynamic broker configs. A hand-over also records its own state in these configs."""
     return {row.name: row.value for row in (yield from configs.describe_configs(configs.BROKER, [""]))[""]}
 
 
@@ -114,7 +114,11 @@ def voter_ids(state: ClusterState) -> set[int]:
 
 
 class Remainder(NamedTuple):
-    """A set of nodes, usually the leaving ones, how many partitions they host, and which of them are voters."""
+    """What is still on a set of nodes, usually the nodes that are leaving.
+
+    It has the node ids, the number of partitions with a replica on these nodes, and the ids of the nodes that are
+    voters.
+    """
 
     nodes: list[int]
     partitions: int

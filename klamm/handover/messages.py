@@ -49,7 +49,7 @@ def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:
 
 
 def starting(plan: Plan, options: HandOverOptions) -> list[str]:
-    """Return the lines that say how each node that has not joined yet is started."""
+    """Return the lines of text that explain how to start each new node that has not joined yet."""
     present = {node.node_id for node in plan.state.nodes if not node.is_fenced and not node.is_silent}
     lines = []
     for node in (node for node in plan.nodes if node.node_id not in present):

@@ -46,9 +46,9 @@ __all__ = [
 ]  # fmt: skip
 
 _FREE_PORTS: Final = range(10_000, 30_000)
-"""The ports from which new nodes choose.
+"""The range from which the ports of new nodes are chosen.
 
-They are below the ephemeral port range, so that an outgoing connection cannot take the port of a stopped node.
+It is below the ephemeral port range, so that an outgoing connection cannot take the port of a stopped node.
 """
 _REPLICA_COUNTS: Final = {
     "default.replication.factor": 1,
@@ -62,7 +62,10 @@ _REPLICA_COUNTS: Final = {
 
 
 def design(client: Client, state: ClusterState, old_ids: Collection[int], options: HandOverOptions) -> TargetCluster:
-    """Plan the nodes that replace `old_ids`. The result has no nodes if an obstacle prevents planning them."""
+    """Plan the nodes that replace `old_ids`.
+
+    If a problem prevents that, the result has no nodes, and lists the problem as an obstacle.
+    """
     target = TargetCluster(state.cluster_id)
     old = [node for node in state.nodes if node.node_id in old_ids]
     described = {}
@@ -222,9 +225,10 @@ def _listed(addresses: Mapping[str, Address]) -> str:
 
 
 def _ports(host: str, options: HandOverOptions, target: TargetCluster) -> Iterator[int]:
-    """Yield the ports for one machine.
+    """Yield the ports for the new nodes on one machine.
 
-    The search for free ports starts at a hash of the directory, so a dry run shows the same ports as the real run.
+    The search for free ports starts at a port that is derived from the hand-over directory's path, so that a dry run
+    shows the same ports as the real run.
     """
     is_here = _is_here(host)
     if options.is_local and not is_here:
@@ -241,7 +245,11 @@ def _ports(host: str, options: HandOverOptions, target: TargetCluster) -> Iterat
 
 
 def _describe_replicas(placed: Mapping[int, Settings], options: HandOverOptions, target: TargetCluster) -> None:
-    """Fit the replication settings to the number of new brokers, and add a note about replication factors left at 1."""
+    """Adjust the replication settings in `placed` to the number of new brokers.
+
+    Add a note for the user if a setting was lowered, or if a replication factor stays at 1 although there are several
+    brokers.
+    """
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
     for name, default in _REPLICA_COUNTS.items():
@@ -266,8 +274,8 @@ def _describe_replicas(placed: Mapping[int, Settings], options: HandOverOptions,
 def _validate(node_id: int, settings: Settings, options: HandOverOptions, target: TargetCluster) -> None:
     """Add an obstacle if the node would not start with these settings.
 
-    This uses klamm's validation, which matches Kafka's. The exception is plugin classes and their settings, which are
-    allowed only for Kafka nodes.
+    This uses klamm's config validation, which matches Kafka's with one exception: klamm rejects plugin classes and
+    their settings. That error is therefore ignored if the new nodes run Kafka.
     """
     checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
     try:

@@ -32,9 +32,9 @@ _TIMEOUT_S: Final = 5.0
 def hidden_values(
     names: Sequence[str], shown: Mapping[str, str], options: HandOverOptions, target: TargetCluster
 ) -> dict[str, str]:
-    """Return the values of the hidden settings `names`, and add an obstacle if one cannot be found.
+    """Return the values of the settings `names`, which DescribeConfigs hides.
 
-    `shown` has the broker's other settings.
+    Adds an obstacle if a value cannot be found. `shown` has the broker's settings that DescribeConfigs does show.
     """
     log_dirs = split_list(shown.get("log.dirs", ""))
     known = earlier_settings(log_dirs[0], target.cluster_id) if log_dirs else {}
@@ -55,7 +55,10 @@ def hidden_values(
 
 
 def _accepted_secret(options: HandOverOptions, target: TargetCluster) -> str:
-    """Return a locally known password of the user `klamm-node` that an old controller accepts, or ""."""
+    """Return the password with which nodes log in to each other as the user `klamm-node`, or "" if it is not found.
+
+    The passwords that are known on this machine are tried until an old controller accepts one.
+    """
     for secret in filter(None, (options.node_secret, *map(stored_secret, options.secure_dirs))):
         for address in target.old_controllers:
             try:
@@ -70,7 +73,10 @@ def _accepted_secret(options: HandOverOptions, target: TargetCluster) -> str:
 
 
 def _of_preset(shown: Mapping[str, str], needs_super_users: bool, target: TargetCluster) -> dict[str, str]:
-    """Reconstruct the hidden settings of `klamm start --secure`. Returns {} if the listeners do not match a preset."""
+    """Reconstruct the hidden settings of a broker that was started with `klamm start --secure`.
+
+    Returns {} if the broker's listeners are not those that `--secure` sets up.
+    """
     if shown.get("inter.broker.listener.name") != INTERNAL:
         return {}
     protocol, mechanism = next(iter(addresses_in(shown[LISTENERS]))), shown.get("sasl.enabled.mechanisms", "")
@@ -87,15 +93,18 @@ def _of_preset(shown: Mapping[str, str], needs_super_users: bool, target: Target
 
 
 def admit_nodes(settings: dict[str, str]) -> None:
-    """Make `klamm-node` a super user if the nodes log in as that user, as `klamm start` does."""
+    """If the nodes log in to each other as the user `klamm-node`, add that user to the super users.
+
+    `klamm start` does the same.
+    """
     if settings.get(CLASS_NAME) and f'username="{NODE_USER}"' in settings.get(_LOGIN, ""):
         settings[SUPER_USERS] = ";".join(dict.fromkeys([*_super_users(settings), NODE_PRINCIPAL]))
 
 
 def name_handlers(settings: dict[str, str]) -> None:
-    """Set each SASL server callback handler under its full name, with the listener and mechanism prefix.
+    """Set each SASL server callback handler under its full setting name, which has the listener and mechanism prefix.
 
-    klamm also accepts the shorter names, but Kafka would ignore them and accept unsigned tokens.
+    klamm also accepts the setting without the prefix, but Kafka would ignore it and then accept unsigned tokens.
     """
     for name in addresses_in(settings[LISTENERS]):
         for each in ListenerSettings(settings, name, _protocol(settings, name)).with_mechanisms()[1:]:

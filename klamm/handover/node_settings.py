@@ -45,7 +45,10 @@ _MUST_AGREE: Final = re.compile(
     r"log\.retention\.(ms|minutes|hours|bytes)|log\.cleanup\.policy|offsets\.retention\.minutes|authorizer\.class\.name"
     r"|(.*\.)?ssl\.client\.auth|.*\.num\.partitions"
 )
-"""Settings that must be equal on all brokers. Otherwise a moved partition could lose records or access control."""
+"""Matches the settings that must be equal on all brokers.
+
+If they differed, a partition that moves could lose records or access control.
+"""
 _DELAY: Final = "group.initial.rebalance.delay.ms"
 _STATIC_SOURCE: Final = 4
 

@@ -27,9 +27,9 @@ class HandOverOptions:
     """The Kafka installation to run, or None to take `release` from the cache."""
     brokers: int | None = None
     controllers: int | None = None
-    """The number of dedicated controllers, or 0 for combined nodes.
+    """The number of dedicated controllers, or 0 if the brokers are also the controllers.
 
-    As with `brokers`, None keeps the old cluster's number.
+    None keeps the old cluster's number.
     """
     replication_factor: int | None = None
     hosts: Sequence[str] = ()
@@ -66,7 +66,9 @@ class NewNode:
 
 @dataclass
 class TargetCluster:
-    """The planned new nodes, with notes for the user and the obstacles that prevent the hand-over."""
+    """The planned new nodes, together with notes for the user and "obstacles", which are problems that prevent the
+    hand-over.
+    """
 
     cluster_id: str
     nodes: list[NewNode] = field(default_factory=list)

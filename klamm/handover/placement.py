@@ -18,7 +18,10 @@ def place(
     `replication_factor` is None, each partition keeps its number of replicas.
     """
     replicas, leaders = Counter[object](), Counter[object]()
-    """The number of replicas and leaders, both per broker id and per (topic, broker id) pair."""
+    """The number of replicas and of leaders.
+
+    Each counter has two kinds of keys: a broker id, and a (topic, broker id) pair.
+    """
 
     def count(topic: str, chosen: Sequence[int]) -> None:
         replicas.update([*chosen, *((topic, node_id) for node_id in chosen)])

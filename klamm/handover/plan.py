@@ -46,19 +46,19 @@ class Plan:
     defaults: Mapping[str, str | None]
     """The cluster-wide dynamic broker configs."""
     target: TargetCluster
-    """The notes and obstacles of the whole plan.
+    """The notes for the user, and the obstacles that prevent the hand-over.
 
-    It also has the new nodes, but only if their files are not written yet.
+    It also has the planned new nodes, but only as long as their files have not been written.
     """
     old: set[int] = field(default_factory=set)
     unknown: set[int] = field(default_factory=set)
-    """Nodes that do not respond, so they may be old or new."""
+    """The ids of the nodes that do not respond, so that it is unknown whether they are old or new."""
     nodes: list[NewNode] = field(default_factory=list)
     """The new nodes whose config files exist in the hand-over directory."""
     racks: dict[int, str | None] = field(default_factory=dict)
     """The rack of each staying broker."""
     controllers: dict[int, Listener | None] = field(default_factory=dict)
-    """The listener of each staying controller. It can be None for one that is already a voter."""
+    """The listener of each staying controller. The listener can be None if the controller is already a voter."""
     sizes: dict[int, dict[TopicPartition, int]] = field(default_factory=dict)
     """The size in bytes of each replica, by running broker."""
     moves: ReplicaMoves = field(default_factory=ReplicaMoves)
@@ -75,9 +75,9 @@ class Plan:
 
     @property
     def own_cordons(self) -> set[int]:
-        """The staying brokers whose cordon this command manages.
+        """The ids of the staying brokers that this command may cordon and uncordon.
 
-        If such a broker is cordoned, this hand-over or an earlier one set the cordon, not the user.
+        If one of these brokers is cordoned, the cordon was set by this hand-over or an earlier one, not by the user.
         """
         written = {node.node_id for node in self.nodes if not node.settings.get(cordons.CORDONED)}
         return self.racks.keys() & (written | features.leaving_ids(self.defaults))

@@ -40,7 +40,7 @@ Otherwise a new broker may delete records or serve unauthorized clients.
 _MIN_IN_SYNC, _TIERED = "min.insync.replicas", "remote.storage.enable"
 _FIRST_RELEASE: Final = "4.1"
 _PREVIEWS: Final = {features.SHARE_VERSION: 1}
-"""Feature levels that Kafka 4.1 supports but does not enable in new clusters."""
+"""The feature levels that Kafka 4.1 supports only as a preview, and so does not enable in new clusters."""
 _NAMES_MAX: Final = 3
 
 
@@ -116,9 +116,10 @@ def _old_nodes(
 
 
 def _hidden_topics(plan: Plan) -> Operation[list[str]]:
-    """Return an obstacle if the old nodes store topics that the user may not describe.
+    """Return an obstacle if the old nodes store topics that the user is not authorized to describe.
 
-    Metadata for all topics silently omits these. Only a request by name returns the authorization error.
+    A Metadata request for all topics silently omits such topics. So they are requested by name, which returns the
+    authorization error.
     """
     stored = {topic for node_id in plan.old for topic, _ in plan.sizes.get(node_id, ())}
     others = sorted(stored.difference(one.topic for one in plan.state.partitions))

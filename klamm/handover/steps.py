@@ -40,11 +40,14 @@ _RATE_WINDOW_S: Final = 30.0
 _TRANSIENT_ERRORS: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
 """Errors that occur while nodes join or leave, and are retried in addition to Kafka's retriable ones."""
 _STALE_METADATA_ERRORS: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
-"""Errors from reassigning a partition that has changed since the broker described it."""
+"""The errors that a reassignment gets if the partition has changed since the broker described it."""
 
 
 class Waiting(Exception):
-    """Raised while a step is incomplete. `left` measures the remaining work, and `facts` go into the JSON output."""
+    """Raised while a step is incomplete.
+
+    `left` is the amount of remaining work, so a decrease means progress. `facts` are extra fields for the JSON output.
+    """
 
     def __init__(self, reason: str, left: float = float("inf"), *, is_progress: bool = False, **facts: Any) -> None:
         super().__init__(reason)
@@ -62,9 +65,12 @@ class Stopped(Exception):
 class HandOver:
     """Carries out a hand-over. Call `check`, and then `run` with each of `STEPS`.
 
-    Both raise Stopped, KafkaError, ValueError or OSError. `connect(addresses)` creates a client, and `on_waiting` is
-    called before each retry. `rate` is the replication throttle in bytes per second, or 0 for none. `timeout_s` is how
-    long a step may go without progress.
+    Both methods raise Stopped, KafkaError, ValueError or OSError.
+
+    - `connect(addresses)` creates a client.
+    - `on_waiting` is called before each retry.
+    - `rate` is the replication throttle in bytes per second, or 0 for no throttle.
+    - `timeout_s` is how long a step may go without progress.
     """
 
     plan: Plan
@@ -107,7 +113,10 @@ class HandOver:
         return self._client
 
     def check(self, *, is_dry: bool) -> list[str]:
-        """Make the plan and return its obstacles. A resumed hand-over waits for nodes that are down."""
+        """Make the plan, and return the obstacles that prevent it.
+
+        If this run resumes an earlier hand-over, it waits for nodes that are down.
+        """
 
         def attempt() -> list[str]:
             try:
@@ -147,7 +156,7 @@ class HandOver:
 
     @property
     def _is_reversible(self) -> bool:
-        """Whether no run has started moving partitions yet, so that the user can still abort."""
+        """Whether the user can still abort the hand-over. That is the case until a run starts moving partitions."""
         return not features.leaving_ids(self.plan.defaults)
 
     def _admit_members(self, state: ClusterState) -> ClusterState:
@@ -243,10 +252,11 @@ class HandOver:
     def _due(self, left: Collection[TopicPartition]) -> Collection[TopicPartition]:
         """Return the partitions that may move now.
 
-        `__transaction_state` moves last when the target is Kafka, and first when the target is klamm. This keeps klamm
-        as the transaction coordinator for as long as possible. Kafka's coordinator drops the transaction marker for a
-        partition without a leader. So if an old node died with a partition's only replica, the transaction would stay
-        open in that partition forever.
+        `__transaction_state` moves last if the target is Kafka, and first if the target is klamm, so that klamm is the
+        transaction coordinator for as much of the hand-over as possible.
+
+        The reason is that Kafka's coordinator drops the transaction marker for a partition without a leader. If an old
+        node died with a partition's only replica, the transaction would stay open in that partition forever.
         """
         early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._options.engine == KAFKA)]
         return early if any(key in self.plan.moves.targets for key in early) else left
@@ -343,8 +353,8 @@ class HandOver:
     def _running(self, state: ClusterState) -> set[int]:
         """Return the old nodes that may still be running.
 
-        This remembers when each node was last seen, because a new quorum leader does not list its observers
-        immediately.
+        This method remembers when each node was last seen fetching, because a newly elected quorum leader does not list
+        its observers immediately.
         """
         now_s, fetching = self._clock.monotonic(), _fetching(state)
         for node_id in self.plan.old:
@@ -370,7 +380,7 @@ class HandOver:
     def _until(self, attempt: Callable[[], R]) -> R:
         """Retry `attempt` while it raises Waiting or a transient error.
 
-        Raises Stopped if it makes no progress in time.
+        Raises Stopped if the attempts make no progress within the timeout.
         """
         least, deadline_s, pause_s = float("inf"), self._clock.monotonic() + self._timeout_s, _PAUSE_FIRST_S
         while True:

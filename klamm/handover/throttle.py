@@ -30,7 +30,8 @@ def apply_to(topics: Iterable[str]) -> Operation[None]:
 def remove(topics: Iterable[str], applied: Collection[str]) -> Operation[None]:
     """Remove the throttle from the brokers and from all throttled topics.
 
-    The topics in `applied` are always included, because the broker's metadata may not show their throttle yet.
+    `applied` has the topics that this run has throttled. They are always included, because the broker's metadata may
+    not show their throttle yet.
     """
     yield from _set_replicas(sorted({*applied, *(yield from throttled_topics(topics))}), None)
     yield from configs.alter_configs(configs.BROKER, "", [(key, None) for key in (MARK, *RATES)])

@@ -38,7 +38,10 @@ if TYPE_CHECKING:
 log = logging.getLogger("klamm.launch.child")  # in the child, __name__ is "__main__"
 
 ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
-"""The interpreter's arguments. -P keeps modules in the user's working directory from shadowing Python's own."""
+"""The Python command-line arguments that start a child node.
+
+-P keeps modules in the user's working directory from shadowing Python's own.
+"""
 _OUTPUT_LINES: Final = 40
 
 
@@ -166,9 +169,10 @@ def _unpickled(text: str | bytes) -> Any:
 
 
 def _read_call(text: bytes) -> tuple[int, Callable[..., Any], Sequence[Any]]:
-    """Return the number, function and arguments of a call from the parent.
+    """Unpickle a call from the parent process, and return its number, function and arguments.
 
-    Functions are pickled by name. If klamm was upgraded while the parent was running, a name may no longer exist.
+    Functions are pickled by name. If klamm was upgraded while the parent was running, a function with that name may no
+    longer exist.
     """
     try:
         call: tuple[int, Callable[..., Any], Sequence[Any]] = _unpickled(text)
@@ -184,7 +188,8 @@ def _read_call(text: bytes) -> tuple[int, Callable[..., Any], Sequence[Any]]:
 def _serve_without_controls(context: NodeContext, cause: str) -> None:
     """Refuse a call from a parent process that runs another version of klamm.
 
-    Client requests that are paused until the parent's controls have run are resumed, because the controls cannot run.
+    A restarted broker pauses client requests until the parent's controls have run in it. Since the controls cannot run,
+    this function resumes those requests.
     """
     from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 
@@ -199,7 +204,10 @@ def _serve_without_controls(context: NodeContext, cause: str) -> None:
 
 
 def _outcome(call: asyncio.Future[Any]) -> str:
-    """Pickle the result or exception of a finished call. This never fails, because the parent is waiting for it."""
+    """Pickle the result or the exception of a finished call.
+
+    This function must never raise, because the parent process would keep waiting for the result.
+    """
     if call.cancelled():
         return _pickled(KafkaError(errors.BROKER_NOT_AVAILABLE, "the node is stopping"))
     try:

@@ -31,9 +31,10 @@ _SEEDING_S: Final = 120.0
 
 
 async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> ControlledCluster:
-    """Create the `ControlledCluster`, install the fault rules, and create the seed. Raises ValueError or KafkaError.
+    """Create the `ControlledCluster`, install the fault rules, and create the initial topics, schemas and records.
 
-    Without `has_controls`, no request observers are installed, so requests cost nothing extra.
+    Raises ValueError or KafkaError. If `has_controls` is False, no request observers are installed, so requests cost
+    nothing extra.
     """
     cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
     cluster.on_rules = partial(_await_rules, nodes)
@@ -68,7 +69,7 @@ async def start_observing(cluster: ControlledCluster) -> None:
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:
     """Change the nodes' plans so that a restarted broker waits until the controls send it the current fault rules.
 
-    Without this, it would use the rules from the cluster's startup.
+    Otherwise the broker would use the rules from the cluster's startup.
     """
     for node in nodes:
         node.plan = node.plan._replace(faults=(), awaits_rules=node.serving.is_broker)

@@ -46,9 +46,12 @@ log = logging.getLogger(__name__)
 SETTINGS_FILE: Final = "server.properties"
 LOG_DIRECTORY: Final = "data"
 STATE_FILE: Final = "cluster.json"
-"""The file with the running cluster's addresses, written by the command that holds the lock."""
+"""The name of the file with the running cluster's addresses. The command that has locked the directory writes it."""
 _FORMATTING_FILE: Final = "formatting"
-"""The file that holds a new cluster's id and voters until all nodes are formatted, so that formatting can resume."""
+"""The name of the file that holds a new cluster's id and voters until all nodes are formatted.
+
+It lets the next startup finish the formatting if this one is interrupted.
+"""
 _HEADER: Final = "# Written by `klamm start --brokers`"
 _STOPPING_S: Final = 5.0
 """How long startup waits for leftover nodes that are stopping because their parent was killed."""
@@ -57,7 +60,7 @@ _STOPPING_S: Final = 5.0
 class _StoredNode(NamedTuple):
     """What is on disk for one node.
 
-    `end` is the (epoch, offset) of its last metadata record, or None if it never ran.
+    `end` is the (epoch, offset) of the node's last metadata record, or None if the node never ran.
     """
 
     log_directory: str
@@ -93,7 +96,7 @@ class ClusterDirectory:
         self.cluster_id = next((identity.cluster_id for identity in self._formatted.values()), None)
         newest = max(self._nodes.values(), key=lambda node: (bool(node.voters.voters), node.end or ()), default=None)
         self.voters = VoterSet(()) if newest is None else newest.voters
-        """The dynamic voters in the most recent metadata log."""
+        """The dynamic voters (KIP-853), read from the node whose metadata log is the most up to date."""
         self.is_new = not self._formatted
         self.initial_voters: str | None = None
         """The initial voters of an earlier startup that was interrupted while formatting, or None."""
@@ -222,7 +225,10 @@ class ClusterDirectory:
         return identity is not None and voter.matches(ReplicaKey(voter.node_id, identity.directory_id or ZERO))
 
     def _is_own(self, voter: Voter) -> bool:
-        """Return whether a voter belongs to this directory. Users can add other voters, such as Kafka controllers."""
+        """Return whether a voter is one of this directory's nodes.
+
+        Not all voters are, because users can add other voters, such as Kafka controllers.
+        """
         texts = [node.settings.get("controller.quorum.bootstrap.servers", "") for node in self._nodes.values()]
         addresses = set(",".join(texts).split(",")) - {""}
         is_listed = any(address_text(endpoint.host, endpoint.port) in addresses for endpoint in voter.endpoints)
@@ -321,7 +327,10 @@ def _read_quorum(log_directory: str) -> tuple[tuple[int, int] | None, VoterSet]:
 
 
 def _batches_from(path: str, offset: int) -> Iterator[records.Batch]:
-    """Yield a log's batches, starting shortly before `offset`. The offset index avoids reading whole segments."""
+    """Yield a log's batches, starting shortly before `offset`.
+
+    The start is found in the offset index, to avoid reading whole segments.
+    """
     bases = sorted(int(name[:-4]) for name in os.listdir(path) if re.fullmatch(r"\d{20}\.log", name))
     for base in bases[max(sum(base <= offset for base in bases) - 1, 0) :]:
         index = b""

@@ -1,7 +1,7 @@
-"""Runs the init scripts of Bitnami's image, once per data directory, while the broker is serving.
+"""Runs the init scripts of Bitnami's Kafka image, once per data directory, while the broker is serving.
 
-Bitnami runs them before Kafka starts, so scripts that create topics do so in background jobs. klamm waits for these
-jobs before it reports the broker as ready.
+Bitnami's image runs the scripts before Kafka starts, so scripts that create topics do so in background jobs. klamm
+waits for these jobs before it reports the broker as ready.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ class ScriptFailed(Exception):
 
 
 def run_init_scripts(folder: str, data_dir: str | None) -> None:
-    """Run the `.sh` files that have not run yet, sorted by name. Without a `data_dir`, run all.
+    """Run the `.sh` files in `folder` that have not run yet, sorted by name. Raises ScriptFailed or OSError.
 
-    Raises ScriptFailed or OSError.
+    If `data_dir` is None, there is no record of earlier runs, so all scripts are run.
     """
     names = sorted(
         os.path.relpath(os.path.join(directory, name), folder)

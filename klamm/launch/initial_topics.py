@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
-    """Return the cluster's seed. Raises ValueError or OSError.
+    """Return the cluster's `Seed`: its initial topics, schemas and records. Raises ValueError or OSError.
 
     If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.
     """

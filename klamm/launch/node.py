@@ -80,7 +80,7 @@ class NodeRunner(Protocol):
         """Run a control's function inside the node, and return its result. See `klamm.control`."""
 
     async def leave(self) -> None:
-        """Give up the node's leaderships, because all nodes are about to stop."""
+        """Make the node give up its leaderships. Call this when all nodes are about to stop."""
 
     async def stop(self) -> None:
         """Stop the node cleanly: other nodes take over its leaderships before its connections close."""
@@ -92,8 +92,8 @@ class NodeRunner(Protocol):
 class NodeInProcess:
     """The `NodeRunner` for a node in this process. Create it in the event loop that will run the node.
 
-    A restarted node keeps its disk, including an in-memory one. `progress(done, total)` is called as logs are loaded.
-    `clock` replaces the node's real-time clock, but not its `kafka_clock`.
+    A restarted node keeps its disk, even an in-memory one. The callback `progress(done, total)` is called while logs
+    are loaded. `clock` replaces the node's real-time clock, but not its `kafka_clock`, in which Kafka's state ages.
     """
 
     node: Node

@@ -11,7 +11,10 @@ _CHECKED_BYTES: Final = 1 << 20
 
 
 def has_other_data(path: str, is_klamms: Callable[[bytes], bool]) -> bool:
-    """Return whether `path` is a non-empty regular file whose content `is_klamms` rejects. Raises OSError."""
+    """Return whether `path` is a non-empty regular file that klamm did not write. Raises OSError.
+
+    `is_klamms(content)` decides whether klamm wrote the file.
+    """
     if not os.path.isfile(path):
         return False
     with open(path, "rb") as file:

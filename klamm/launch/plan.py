@@ -61,9 +61,9 @@ class NodePlan(NamedTuple):
     port: int | None = None
     held_ports: Sequence[int] = ()
     node_id: int = 1
-    """The node's id. Like `roles`, it applies only in a cluster that klamm has planned.
+    """The node's id. This field and `roles` are used only if klamm has planned a whole cluster.
 
-    A single node takes both from its settings.
+    A single node takes its id and roles from its settings instead.
     """
     roles: Sequence[str] = ("broker", "controller")
     address_for_nodes: str = ""
@@ -76,7 +76,7 @@ class NodePlan(NamedTuple):
     replaces_voter: bool = False
     services: Mapping[str, int | bool] = {}
     service_peers: Mapping[str, Sequence[str]] = {}
-    """Service -> `id@host:port` of that service on each broker."""
+    """Maps the name of an HTTP service to its addresses on all brokers, each in the form `id@host:port`."""
     console_remote: bool = False
     http_origins: Sequence[str] = ()
     http_hosts: Sequence[str] = ()
@@ -146,8 +146,8 @@ def plan_cluster(
     """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties or OSError.
 
     - `environ` can have settings in the form that Kafka's container images use.
-    - If `held` is given, all ports are reserved in it. A secured single node then also gets an internal listener for
-      the caller's own requests.
+    - If `held` is given, all ports are reserved in it. In that case a secured single node also gets an internal
+      listener, for the caller's own requests.
     - `placed` has the nodes' addresses if the caller has already chosen them.
     """
     spec.check()
@@ -190,7 +190,8 @@ def plan_cluster(
 def nodes_in(directory: str) -> list[str]:
     """Return the names of the `node-N` directories of a cluster.
 
-    The name alone is not enough: a single node's partitions of a topic called `node` look the same.
+    Their contents are checked too, because a single node's partition directories have the same names if a topic is
+    called `node`.
     """
     names = sorted(os.listdir(directory)) if os.path.isdir(directory) else []
     marks = ("meta.properties", "data", "server.properties")
@@ -289,8 +290,9 @@ def _place_nodes(
 ) -> tuple[list[LocalNode], dict[int, Address]]:
     """Choose the ports. Return the nodes with their addresses, and each broker's address for clients.
 
-    Ports are consecutive from `spec.port`, brokers first, or any free ports if that is 0. Controllers keep the ports
-    that are stored in the metadata, and the numbering skips those.
+    Ports are assigned consecutively from `spec.port`, to the brokers first. If `spec.port` is 0, any free ports are
+    used. A controller keeps the port that is stored in the metadata log, and the consecutive numbering skips such
+    ports.
     """
     from klamm.launch.ports import is_free
     from klamm.server.config.sources.local_cluster import CLIENTS, LocalNode
@@ -336,10 +338,10 @@ def _place_nodes(
 
 
 def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: ClusterDirectory | None) -> str:
-    """Return the dynamic voters to format a new cluster with, or "" if it is not new or has static voters.
+    """Return the dynamic voters to format a new cluster with, or "" if the cluster is not new or has static voters.
 
-    In-memory clusters have static voters by default: a restarted node has lost its directory id, so a dynamic quorum
-    would not recognize it.
+    In-memory clusters have static voters by default, because a restarted node has lost its directory id, so a dynamic
+    quorum would not recognize it.
     """
     if directory is not None and (directory.initial_voters is not None or not directory.is_new):
         return directory.initial_voters or ""
@@ -390,7 +392,7 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
 
 
 def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
-    """Return the plan with the nodes' shared secret.
+    """Return the plan with the secret that the nodes use to log in to each other.
 
     A secret from the user is preferred, then the secret stored in the `secure` directory. Otherwise a new secret is
     generated.
@@ -410,10 +412,10 @@ def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
 def _protected(
     plan: NodePlan, preset: Preset | None, clients: Address | None, brokers: str, controllers: str
 ) -> NodePlan:
-    """Return the plan with the preset applied to the client listener.
+    """Return the plan with the `--secure` preset applied to the client listener.
 
-    The listeners at `brokers` and `controllers` then accept only nodes. The preset takes precedence over the user's
-    properties file and environment, but not over `--override`.
+    `brokers` and `controllers` are the addresses of the internal listeners, which then accept only the cluster's nodes.
+    The preset takes precedence over the user's properties file and environment, but not over `--override`.
     """
     from klamm.server.security.node_secret import for_quorum, secret_from
 

@@ -1,8 +1,10 @@
 """Chooses and reserves a cluster's ports, because nodes must know each other's ports before they listen.
 
 A port is reserved by binding a second socket that never listens. A test cluster keeps its reservations while a node is
-stopped, so that connections are refused and no other process takes the port. On macOS and the BSDs, such a socket would
-drop connections silently, so there the reservations last only until the nodes listen.
+stopped, so that connections are refused and no other process takes the port.
+
+On macOS and the BSDs, such a socket would drop connections silently instead of refusing them. On these systems the
+reservations therefore last only until the nodes listen.
 """
 
 from __future__ import annotations
@@ -68,7 +70,8 @@ class Ports:
 
 
 class KeptPort:
-    """Stores the port that `--port 0` chose in the data directory, so that clients find the node after a restart.
+    """Stores the port that `--port 0` chose in a file in the data directory, so that clients find the node after a
+    restart.
 
     `port` is the stored port, or 0 if there is none. Kafka ignores the file.
     """

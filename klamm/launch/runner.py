@@ -36,7 +36,7 @@ class NodeExited(Exception):
 START_ERRORS: Final = (
     ValueError, LogDirError, StorageError, InvalidMetaProperties, ProtocolError, KafkaError, OSError, NodeExited
 )  # fmt: skip
-"""The exceptions with which planning or startup reports a user's error. `error_text` formats them."""
+"""The exceptions that planning or startup raises for a user's mistake. `error_text` formats them."""
 
 
 def error_text(error: BaseException) -> str:
@@ -49,7 +49,7 @@ class Runner:
     """Starts and stops all nodes of a cluster. Call `stop` or `kill` even if `start` has failed or was cancelled."""
 
     def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner], *, has_controls: bool = False) -> None:
-        """With `has_controls`, the controls are set up even if the spec has no control port."""
+        """Create the runner. If `has_controls` is set, the controls are set up even if the spec has no control port."""
         self._has_controls = has_controls or plan.spec.control is not False
         self.control_url = ""
         self.controlled: ControlledCluster | None = None
@@ -105,7 +105,8 @@ class Runner:
     async def is_back(self, node: NodeRunner, stopping: asyncio.Event) -> bool:
         """Return whether a node that has stopped is running again.
 
-        If a control stopped it, wait until another control starts it or `stopping` is set.
+        If a control stopped the node, this first waits until another control starts the node, or until `stopping` is
+        set.
         """
         back = None if self.controlled is None else self.controlled.down.get(node.serving.node_id)
         if back is not None:
@@ -158,8 +159,9 @@ class Runner:
         }
 
     async def start_unless(self, stopping: asyncio.Event) -> bool:
-        """Call `start`, but cancel it and return False if `stopping` is set first. Recovery after a crash can take
-        long.
+        """Call `start`, but cancel it and return False if `stopping` is set first.
+
+        Startup must be cancellable because recovery after a crash can take a long time.
         """
         starting, stopped = asyncio.ensure_future(self.start()), asyncio.ensure_future(stopping.wait())
         try:

@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 def plan_services(
     requested: Mapping[str, int | bool], brokers: Mapping[int, Address], other_ports: Collection[int], ports: Ports
 ) -> tuple[dict[int, dict[str, int]], dict[str, list[str]]]:
-    """Choose the port of each service on each broker. Raises ConfigError or OSError.
+    """Choose the port of each HTTP service on each broker. Raises ConfigError or OSError.
 
-    `brokers` has the brokers' client addresses. Returns the ports by broker id, and the `id@host:port` lists by
-    service.
+    `brokers` has the brokers' client addresses. Returns two dicts: the service ports of each broker by broker id, and
+    the `id@host:port` addresses of each service by service name.
     """
     first = first_ports(requested, [*(address.port for address in brokers.values()), *other_ports], len(brokers))
     by_broker = {

@@ -50,7 +50,11 @@ class ServiceContext(NamedTuple):
 
 
 class ServiceRow(NamedTuple):
-    """One HTTP service. `name` is its `ClusterSpec` field and its key in the ready file; `home` is its URL's path."""
+    """One HTTP service.
+
+    `name` is the service's field in `ClusterSpec`, and also its key in the ready file. `home` is the path part of its
+    URL.
+    """
 
     name: str
     new: Callable[[ServiceContext], HttpService]

@@ -1,4 +1,4 @@
-"""Reads settings from a file, and resolves the values that name a config provider."""
+"""Reads settings from a file, and resolves the `${...}` variables of config providers (KIP-297) in their values."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ class ClusterSpec(NamedTuple):
     """What the user wants to start. The fields are the options of `klamm start`, and the keys of its `--spec` JSON."""
 
     brokers: int | None = None
-    """The number of brokers. None means a single node whose settings decide its roles; it may join a remote cluster."""
+    """The number of brokers.
+
+    None starts a single node whose roles come from its settings. Such a node may join a cluster that runs elsewhere.
+    """
     controllers: int = 0
     """The number of separate controllers. With 0, the brokers are also the controllers."""
     restart: bool = False
@@ -59,7 +62,9 @@ class ClusterSpec(NamedTuple):
     features: Mapping[str, int] = {}
     """The feature levels of a new cluster, in addition to those that `release_version` selects."""
     api_versions: str | None = None
-    """Limits the API versions on offer: a Kafka release, or comma-separated limits such as "Fetch=11"."""
+    """A limit on the API versions that brokers offer: a Kafka release, or comma-separated maximum versions such as
+    "Fetch=11".
+    """
     faults: Sequence[str] = ()
     """Fault rules, in the syntax of `klamm proxy --fault`."""
     control: int | str | bool = False
@@ -100,7 +105,8 @@ class ClusterSpec(NamedTuple):
     def for_tests(self) -> ClusterSpec:
         """Return the spec as test clusters interpret it.
 
-        A port that is True becomes a free port. One broker without separate controllers becomes a single node.
+        A port field that is True, which normally means the default port, becomes 0, a free port. A cluster of one
+        broker without separate controllers becomes a single node.
         """
         ports: dict[str, Any] = {name: 0 for name in (*SERVICE_PORTS, "control") if getattr(self, name) is True}
         brokers = 1 if self.brokers is None else self.brokers
@@ -202,7 +208,10 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(("faults", "topics", "http_origins", "http_hosts"), ("a list of strings", (str,))),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }
-"""For each non-string field: a description for error messages, and the allowed types of the value or of its items."""
+"""The type checks for the fields that are not strings.
+
+Each field maps to a description for error messages, and to the allowed types of its value or of the value's items.
+"""
 
 
 def _check_types(spec: ClusterSpec) -> None:

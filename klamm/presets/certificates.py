@@ -39,7 +39,7 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Certificat
     """Return the certificate files in `folder`, creating them if they are missing, expired or not valid for `host`.
 
     `user` is the name in the client certificate. Each name in `others` gets a file NAME.pem with a key and a
-    certificate. Raises ConfigError instead of overwriting files that klamm did not create.
+    certificate. Raises ConfigError if that would overwrite a file that klamm did not create.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
     files = CertificateFiles.of(folder)
@@ -101,7 +101,10 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
 
 
 def _now() -> datetime.datetime:
-    """Return the real time, which OpenSSL checks certificates against, even if a test has frozen `datetime`."""
+    """Return the real time, even if a test has frozen `datetime`.
+
+    This is needed because OpenSSL checks certificates against the real time.
+    """
     return datetime.datetime.fromtimestamp(StoppedClock().time_ms() // 1000, datetime.UTC)
 
 

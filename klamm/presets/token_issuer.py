@@ -65,9 +65,10 @@ class TokenIssuer:
         """The token endpoint, set by `start`."""
 
     async def start(self, host: str) -> None:
-        """Start listening. On a loopback `host`, any free port is used.
+        """Start listening on `host`.
 
-        Otherwise the port is PORT, so that a container can publish it.
+        If `host` is a loopback address, any free port is used. Otherwise the fixed port PORT is used, so that a
+        container can publish it.
         """
         port = await self._server.start(host, 0 if host in LOOPBACK else PORT)
         self.url = f"http://{address_text(advertised_host(host), port)}/token"

@@ -32,7 +32,10 @@ _FIELDS: Final[dict[int, tuple[int, tuple[str, ...]]]] = {
     apis.DESCRIBE_QUORUM: (2, ("nodes.listeners",)),
     apis.UPDATE_RAFT_VOTER: (0, ("current_leader",)),
 }
-"""For each API, the first version whose responses have addresses, and the fields with them ("" is the top level)."""
+"""Says where each API's responses contain node addresses.
+
+Each API key maps to the first version that has addresses, and to the fields that contain them. "" is the top level.
+"""
 
 
 def has_addresses(api_key: int, version: int) -> bool:

@@ -10,7 +10,11 @@ ABSENT = "<absent>"
 
 
 def walk(path: str, left: Json, right: Json) -> Iterator[tuple[str, Json, Json]]:
-    """Yield (path, left, right) for each difference. Lists of different lengths are matched by item identity."""
+    """Yield (path, left, right) for each difference.
+
+    If two lists have different lengths, their items are paired by their identifying fields, such as a topic's name,
+    instead of by position.
+    """
     if isinstance(left, dict) and isinstance(right, dict):
         for key in [*left, *(key for key in right if key not in left)]:
             yield from walk(f"{path}.{key}", left.get(key, ABSENT), right.get(key, ABSENT))
@@ -24,7 +28,7 @@ def walk(path: str, left: Json, right: Json) -> Iterator[tuple[str, Json, Json]]
 
 
 def _distinct(items: list[Json]) -> bool:
-    """Return whether all items have different identities."""
+    """Return whether no two items have the same identifying fields (see `identity`)."""
     return len({identity(item) for item in items}) == len(items)
 
 

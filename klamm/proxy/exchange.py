@@ -25,9 +25,9 @@ _HEADER: Final = struct.Struct(">hhih")
 _INT16: Final = struct.Struct(">h")
 _UNSUPPORTED_VERSION: Final = b"\x00\x23"
 _VERSIONS_AHEAD: Final = 32
-"""The most by which a request's version may exceed klamm's newest version.
+"""The maximum amount by which a request's version may exceed the newest version that klamm knows.
 
-Beyond that, the frame is assumed to be other data, not a newer client's request.
+A frame with a higher version is assumed not to be a Kafka request at all.
 """
 
 
@@ -99,7 +99,7 @@ class Exchange:
         return api.name if api is not None else f"Api{self.api_key}"
 
     def request(self) -> Message:
-        """Decode the request; requires `api` and `request_frame`. Raises ProtocolError."""
+        """Decode the request. `api` and `request_frame` must not be None. Raises ProtocolError."""
         assert self.api is not None and self.request_frame is not None
         return message_class(f"{self.api.name}Request").decode_from(self.request_frame, self.body_at, self.version)[0]
 
@@ -111,7 +111,7 @@ class Exchange:
             return None
 
     def response(self) -> Message:
-        """Decode the response; requires `api` and `response_frame`. Raises ProtocolError."""
+        """Decode the response. `api` and `response_frame` must not be None. Raises ProtocolError."""
         assert self.response_frame is not None
         return self.decode_response(self.response_frame).message
 
@@ -124,7 +124,10 @@ class Exchange:
 
 
 def response_start(api: Api, version: int, frame: bytes | memoryview) -> tuple[int, int]:
-    """Return the offset and version of a response's body. ApiVersions may fall back to version 0 (KIP-511)."""
+    """Return the position of a response's body in the frame, and the body's version.
+
+    That is the request's version, unless an ApiVersions response has fallen back to version 0 (KIP-511).
+    """
     if api.key == apis.API_VERSIONS and bytes(frame[4:6]) == _UNSUPPORTED_VERSION:
         return 4, 0
     return 4 + api.response_header_version(version), version
@@ -164,7 +167,10 @@ def _token(size: int) -> Exchange:
 
 
 def _acks(frame: memoryview, body: int, version: int) -> int:
-    """Read `acks` from a Produce request. It follows the nullable transactional id, a compact string since v9."""
+    """Read `acks` from a Produce request.
+
+    The field comes after the nullable transactional id, which is a compact string since version 9.
+    """
     if version >= 9:
         size, position = read_uvarint(frame, body)
         position += max(size - 1, 0)

@@ -62,7 +62,10 @@ class Faults:
         return self._paused_apis is None or api_key in self._paused_apis
 
     def wait_if_paused(self, api_key: int | None, lane: Lane) -> None:
-        """Block the lane if the next request's API is paused. `api_key` is None for encrypted bytes."""
+        """If requests of the API `api_key` are paused, block the send queue `lane` until they are resumed.
+
+        `api_key` is None if the traffic is encrypted.
+        """
         if self._is_paused(api_key):
             self._paused.append((api_key, lane, lane.hold()))
 
@@ -128,9 +131,9 @@ class Faults:
         return RequestAction.RESPOND
 
     def send_request(self, exchange: Exchange, lane: Lane, chunks: Chunks) -> bool:
-        """Send a request with its rule's effect.
+        """Send a request, and apply its fault rule to it, for example by delaying it.
 
-        Returns False, without sending, if the rule does not affect requests.
+        If the rule does not affect requests, this sends nothing and returns False.
         """
         rule = exchange.rule
         assert rule is not None
@@ -145,7 +148,7 @@ class Faults:
         return True
 
     def send_response(self, exchange: Exchange, lane: Lane, held: QueueSlot, chunks: Chunks) -> None:
-        """Send a response in its reserved slot, with its rule's effect."""
+        """Send a response in its reserved queue slot `held`, and apply its fault rule to it."""
         rule = exchange.rule
         assert rule is not None
         if rule.do == rules.ERROR:

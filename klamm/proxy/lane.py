@@ -98,7 +98,7 @@ class Lane:
             self._drained()
 
     def end(self) -> None:
-        """Send what `flush` has collected, and close."""
+        """Send the chunks that `flush` has collected so far, and close the connection."""
         out, self._out = self._out, []
         if not self.is_closed:
             if out:
@@ -108,13 +108,13 @@ class Lane:
             self._close()
 
     def drop(self) -> None:
-        """Discard everything: the connection is closed."""
+        """Discard everything in the queue, because the connection is closed."""
         self.is_closed = True
         self._queue.clear()
         self._out.clear()
 
     def _trickle(self) -> None:
-        """Send the next part of a throttled entry, and continue after a tick."""
+        """Send the next part of a throttled entry, and schedule the following part for `_TICK_MS` later."""
         held = self._queue[0]
         part_bytes = max(1, int(held.bytes_per_s * _TICK_MS / 1000))
         data = memoryview(held.data[0] if len(held.data) == 1 else b"".join(held.data))

@@ -82,7 +82,7 @@ class Link:
         self._has_begun = False
         self._is_ended = False
         self._closed_by = ""
-        """Who closed the link. It is set while the other side is still receiving the remaining data."""
+        """The side that closed the link. It is only set while the other side is still receiving the remaining data."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -131,7 +131,7 @@ class Link:
     def _finish(self) -> None:
         """Half-close the server connection.
 
-        With TLS, which cannot half-close, the link closes after the last response instead.
+        A TLS connection cannot be half-closed, so in that case the whole link is closed after the last response.
         """
         if not self._server.finish() and not self.pending:
             self.end("client")

@@ -1,7 +1,8 @@
-"""Normalizes responses, so that those of two correct brokers compare equal.
+"""Normalizes responses, so that the responses of two correct brokers compare equal.
 
-Broker-specific values are replaced by variables, numbered by first appearance. So if two responses have the same
-producer id on one broker, they must also share one on the other. Everything else stays unchanged.
+Broker-specific values are replaced by variables, numbered by first appearance. Equal values get the same variable. So
+if two responses from one broker have the same producer id, the corresponding responses from the other broker must have
+equal producer ids too. Everything else stays unchanged.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ ZERO_ID = uuid_text(bytes(16))
 NOW_WINDOW_MS = 3_600_000
 """The maximum distance from the present at which a timestamp is assumed to come from the broker's clock.
 
-Test cases use timestamps from years ago.
+The timestamps that test cases send are years old, so they fall outside this window.
 """
 
 UNORDERED = {
@@ -104,7 +105,10 @@ _IDENTITY = ("name", "topic", "topicName", "topicId", "groupId", "key", "apiKey"
              "partitionIndex", "partition", "index", "nodeId", "memberId", "producerId", "transactionalId")  # fmt: skip
 
 TEXTS = {"errorMessage", "acknowledgeErrorMessage", "message", "batchIndexErrorMessage", "statusMessage"}
-"""Fields with human-readable messages. They normalize to null, "" or `Text`; `texts_in` returns the original text."""
+"""The fields that hold human-readable messages.
+
+Their values are normalized to null, "" or a `Text`. `texts_in` returns the original messages.
+"""
 
 NODE_SETTINGS = (
     "listeners", "advertised.listeners", "log.dir", "log.dirs", "metadata.log.dir", "controller.quorum.voters",
@@ -152,7 +156,10 @@ _NUMBER_IN_TEXT = re.compile(r"(?i)((?:producer ?(?:id)?|pid)[ =:]+)?\b([0-9]+)\
 
 
 class Text(str):
-    """A normalized message, equal to every other `Text`. `words` has the broker's original text."""
+    """A normalized human-readable message. It compares equal to every other `Text`, so that wording is ignored.
+
+    `words` has the broker's original message.
+    """
 
     words: str
 
@@ -180,7 +187,10 @@ class NormalizedNames:
         All brokers normalize to the same node, so that a cluster's responses look like those of a single broker.
         """
         self.requested: set[str] | None = None
-        """The strings seen in requests so far. If set, listings omit topics and groups that no request has named."""
+        """The strings that have occurred in requests so far, or None if they are not tracked.
+
+        If they are tracked, normalized lists of topics and groups omit those that no request has named.
+        """
         self._case = case
         self._named: dict[tuple[str, object], str] = {}
         self._count: dict[str, int] = {}
@@ -199,7 +209,10 @@ class NormalizedNames:
         return "<now>" if is_now else value
 
     def is_foreign(self, field: str, item: object) -> bool:
-        """Return whether a list item is a topic or group that belongs to another test case or to the server's owner."""
+        """Return whether a list item is a topic or group that this test case did not create.
+
+        Such an item belongs to another test case, or to whoever else uses the server.
+        """
         if not self._case or not isinstance(item, dict):
             return False
         name = next((item[key] for key in _NAMED if isinstance(item.get(key), str)), "")

@@ -50,7 +50,7 @@ class Proxy:
         ports: range | None = None,
     ) -> None:
         self.network = upstream or network
-        """The network for connections to the servers."""
+        """The `Network` through which the proxy connects to the servers."""
         self.clock = clock
         self.watcher = watcher
         self.faults = faults

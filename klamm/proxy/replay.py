@@ -39,7 +39,10 @@ RESPONSE_TIMEOUT_MS: Final = 30_000.0
 _RETRY_TIMEOUT_MS: Final = 15_000.0
 _RETRY_MS: Final = 50.0
 _PACE_MS_MAX: Final = 25.0
-"""The longest pause that a replay makes between requests on different connections, if the recording has a gap there."""
+"""The maximum pause between two replayed requests on different connections.
+
+A replay only pauses where the recording has a gap.
+"""
 _PORT: Final = 1
 NO_RESPONSE: Final = "no answer"
 CLOSED: Final = "closed"
@@ -59,7 +62,7 @@ _STARTING: Final = {
         errors.CONCURRENT_TRANSACTIONS,
     )
 }  # fmt: skip
-"""Errors that a server returns any number of times while it is starting."""
+"""The errors that a server may return repeatedly while it is still starting."""
 _TEMPORARY: Final = _STARTING | {
     errors.name_of(code)
     for code in (
@@ -67,9 +70,9 @@ _TEMPORARY: Final = _STARTING | {
         errors.NOT_COORDINATOR, errors.UNKNOWN_LEADER_EPOCH, errors.INVALID_TOPIC_EXCEPTION,
     )
 }  # fmt: skip
-"""Errors that a server can return shortly after a change.
+"""The errors that a server can return shortly after a change, such as the creation of a topic.
 
-A request that gets such an error is retried, unless its recorded response has the error too.
+A replayed request that gets such an error is retried, unless its recorded response has the error too.
 """
 
 
@@ -105,8 +108,8 @@ class ReplayResult(NamedTuple):
 class Replay:
     """Replays a trace to the server at `to`.
 
-    `login` authenticates each connection instead of the recorded SASL exchange. With `pace`, the recorded time between
-    requests is kept.
+    If `login` is given, it authenticates each connection, and the recorded SASL exchange is skipped. If `pace` is set,
+    the recorded time between requests is kept.
     """
 
     def __init__(
@@ -171,7 +174,7 @@ class Replay:
             await self._login.authenticate(partial(connection.ask, clock=self._clock, timeout_ms=self._timeout_ms))
 
     async def _pause(self, last: Event | None, event: Event) -> None:
-        """Wait so that a pending request of another connection reaches the server first."""
+        """Pause before sending `event`, so that a pending request on another connection reaches the server first."""
         if last is None or not self._sent:
             return
         if last.connection != event.connection or self._pace_ms_max > _PACE_MS_MAX:
@@ -216,7 +219,10 @@ class Replay:
         return False
 
     def _has_no_sasl(self, connection: int, exchange: Exchange, recorded: bytes, response: bytes) -> bool:
-        """Record a SASL handshake's outcome, and return whether only the recorded server used SASL."""
+        """Record a SASL handshake's outcome.
+
+        Return True if the recorded server used SASL but the current server does not.
+        """
         try:
             was, now = (cast(Any, exchange.decode_response(frame).message).error_code for frame in (recorded, response))
             mechanism = cast(Any, exchange.request()).mechanism
@@ -277,7 +283,7 @@ class Replay:
         return ""
 
     def _was_temporary(self, index: int, exchange: Exchange, name: str, where: str) -> bool:
-        """Return whether a recorded error was temporary."""
+        """Return whether the error `name` in a recorded response was a temporary error."""
         if name in _STARTING:
             return True
         return (

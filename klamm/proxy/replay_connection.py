@@ -76,7 +76,7 @@ class ReplayConnection(asyncio.BufferedProtocol):
             timer.cancel()
 
     async def ask(self, request: Message, version: int, *, clock: Clock, timeout_ms: float) -> Message:
-        """Send a request that is not from the trace, while no other is pending.
+        """Send a request that is not from the trace, and return its response. No other request may be pending.
 
         Raises KafkaError if no response arrives.
         """

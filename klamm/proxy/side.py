@@ -12,9 +12,9 @@ from klamm.system.stream import Stream
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 _SOCKET: Final = 1
 LANE: Final = 2
-"""The bit flag for pausing reads because the lane to the other side has too much data.
+"""The flag that pauses reading from a connection because the send queue to the other side has too much data.
 
-`_SOCKET` is the flag for pausing because the other side's socket buffer is full.
+The other such flag, `_SOCKET`, pauses reading because the other side's socket buffer is full.
 """
 
 

@@ -49,7 +49,10 @@ class Trace(NamedTuple):
 
 
 class TraceWriter:
-    """A watcher that writes a trace. `write` gets whole lines. Secrets are left out unless `has_secrets`."""
+    """A watcher that writes a trace by calling `write` with whole lines.
+
+    Secrets are left out unless `has_secrets` is set.
+    """
 
     def __init__(self, write: Callable[[str], object], clock: Clock, to: str, *, has_secrets: bool = False) -> None:
         self._write_line, self._clock = write, clock

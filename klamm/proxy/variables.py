@@ -44,7 +44,11 @@ _KINDS: Final[dict[str, tuple[str, str]]] = {
     "offline_replicas": ("node", _EVERYWHERE),
     "eligible_leader_replicas": ("node", _EVERYWHERE),
 }
-"""The kind and scope of each field's value. Equal values of the same kind and scope refer to the same thing."""
+"""Maps a field name to the kind of value that the field holds, such as a member id, and the scope in which it is
+unique.
+
+Equal values of the same kind and scope refer to the same thing.
+"""
 
 _OFFSETS: Final = {
     "base_offset", "log_start_offset", "offset", "committed_offset", "high_watermark", "last_stable_offset",
@@ -114,9 +118,9 @@ class Variables:
     # -- responses: current -> recorded --
 
     def to_recorded(self, recorded: Message, response: Message, request: Message | None) -> None:
-        """Learn new mappings by comparing `response` with `recorded`.
+        """Learn new mappings by comparing `response` with `recorded`, the response in the trace.
 
-        Then replace the current values in `response` with the recorded ones, in place.
+        Then replace the current values in `response` with the recorded values, in place.
         """
         if response.__schema__.name == "MetadataResponse":
             self.names.learn(recorded)
@@ -171,7 +175,10 @@ class Variables:
         return self._shifts.get((place.topic or "", place.partition), 0)
 
     def _pairs(self, api: str, field: Field, old: Any, new: Any) -> list[tuple[Any, Any]]:
-        """Pair up recorded and current items: by identity if their order is undefined, else by position."""
+        """Pair each recorded item of a field with the current item that corresponds to it.
+
+        Items are paired by their identifying fields if the list's order is undefined, and otherwise by position.
+        """
         if not field.array:
             return [(old, new)]
         if field.name not in {_snake(name) for name in UNORDERED.get(api, ())}:

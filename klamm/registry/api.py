@@ -71,7 +71,7 @@ class RegistryApi:
     def changes(self, request: Request) -> bool:
         """Return whether a request can modify the registry.
 
-        Lookups and compatibility checks are read-only POST requests.
+        The HTTP method is not enough to tell, because lookups and compatibility checks are read-only POST requests.
         """
         if request.method in ("GET", "HEAD", "OPTIONS"):
             return False

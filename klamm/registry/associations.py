@@ -30,7 +30,10 @@ def find(state: RegistryState, wanted: Json) -> list[Json]:
 
 
 def associate(state: RegistryState, tree: Json, now_ms: int) -> Decision[Json, RegistryRecord]:
-    """Create a resource's associations. The response lists those that are new or changed."""
+    """Create the associations between a resource, such as a topic, and subjects.
+
+    The response lists the associations that are new or changed.
+    """
     resource = {name: str(tree.get(name) or "") for name in _RESOURCE}
     resource["resourceType"] = resource["resourceType"] or "topic"
     if not (resource["resourceName"] and resource["resourceId"]):

@@ -1,4 +1,4 @@
-"""Adds and removes tags in an Avro schema: `confluent:tags` of a record or a field."""
+"""Adds and removes tags in an Avro schema. Tags are stored in the property `confluent:tags` of a record or a field."""
 
 from __future__ import annotations
 

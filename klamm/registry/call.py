@@ -15,7 +15,8 @@ _CONTEXT_PATH = "/contexts/"
 class RegistryCall:
     """One request to the Schema Registry.
 
-    `context` comes from the path prefix `/contexts/.NAME`, or is the default one.
+    `context` is the registry context that the path prefix `/contexts/.NAME` names, or the default context if the path
+    has no such prefix.
     """
 
     __slots__ = ("_body", "_parameters", "context", "now_ms", "path")
@@ -37,9 +38,9 @@ class RegistryCall:
         return self._parameters.get(name, "").lower() == "true"
 
     def number(self, name: str, default: int) -> int:
-        """Return an integer parameter.
+        """Return an integer query parameter.
 
-        An invalid one raises RegistryError with status 404, as in Confluent's registry.
+        If the value is not an integer, this raises RegistryError with status 404, because Confluent's registry does so.
         """
         return _number(self._parameters.get(name) or str(default))
 
@@ -64,7 +65,11 @@ class RegistryCall:
 
     @property
     def prefix(self) -> str:
-        """The parameter `subjectPrefix`. Without it, the subjects of all contexts are selected."""
+        """The query parameter `subjectPrefix`.
+
+        If it is missing, the result selects all subjects of the context in the path, or of all contexts if the path
+        names none.
+        """
         if self.context == DEFAULT_CONTEXT:
             return self.text("subjectPrefix", ANY_CONTEXT)
         return self._qualified(self.text("subjectPrefix"))

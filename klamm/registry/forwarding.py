@@ -21,19 +21,22 @@ if TYPE_CHECKING:
 FORWARDED: Final = "x-forward"
 """The header that marks a forwarded request, as in Confluent's registry. Such a request is not forwarded again."""
 SENDER: Final = "x-klamm-sender"
-"""The header with the id of the forwarding node.
+"""The HTTP header with the id of the node that forwarded the request.
 
-It detects loops. The primary's port is sometimes guessed, and if both nodes run on one machine, the guessed port can be
-the sender's own.
+A node uses it to detect that it has forwarded a request to itself. That can happen because the primary's port is
+sometimes guessed: if both nodes run on one machine, the guessed port can be the sender's own.
 """
 ABSENT_MS: Final = 30_000.0
-"""How long to remember that a leader runs no registry. A new leader epoch resets this."""
+"""How long a node remembers that the leader of `_schemas` runs no registry.
+
+A new leader epoch makes it forget that earlier.
+"""
 WAIT_MS: Final = 15_000.0
 """How long a request waits for a primary, for example during an election."""
 RETRY_MS: Final = 20.0
 _LOOP_DETECTED: Final = 508
 HERE: Final = Address("", 0)
-"""A sentinel address for this node."""
+"""A placeholder address which means that the primary is this node."""
 
 
 def _can_repeat(request: Request, result: Response | Exception) -> bool:
@@ -55,10 +58,11 @@ def _is_absent(result: Response | Exception) -> bool:
 
 
 class Forwarding:
-    """HTTP middleware that forwards requests to the primary.
+    """HTTP middleware that forwards requests to the primary, which is the registry on the leader of `_schemas`.
 
-    `primary` returns the primary's address, `HERE`, or None if `_schemas` has no leader yet. If nothing listens at that
-    address, for example because the leader is an Apache Kafka broker, this node serves the request itself.
+    The callback `primary` returns the primary's address, `HERE` for this node, or None if `_schemas` has no leader yet.
+    If nothing listens at that address, for example because the leader is an Apache Kafka broker, this node serves the
+    request itself.
     """
 
     def __init__(

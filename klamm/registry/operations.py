@@ -163,7 +163,11 @@ class Operations:
         return Decision(RawText(self._text(self._with_id(call), call)))
 
     def _with_id(self, call: RegistryCall) -> StoredSchema:
-        """Return the schema with the requested id. A reserved id still resolves, as serializers keep using it."""
+        """Return the schema with the requested id.
+
+        The id of a schema that a `reset` or `restore` has deleted is found too, because serializers have cached the id
+        and keep using it.
+        """
         state = self._state
         schema = queries.schema_with_id(state, call.id, call.wanted_subject)
         schema = schema or state.reserved.schema(state, split_subject(call.wanted_subject)[0], call.id)
@@ -328,4 +332,4 @@ READING_ALL: Final = frozenset({Operations.schemas, Operations.subjects})
 READING_BODIES: Final = frozenset(
     {Operations.nothing, Operations.look_up, Operations.test_all, Operations.test_version}
 )
-"""The POST requests that change nothing."""
+"""The operations that are POST requests but change nothing."""

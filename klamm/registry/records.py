@@ -16,13 +16,13 @@ from klamm.tuples import NamedTuple
 
 _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
-"""The record header that marks a schema's text as being in the current format.
+"""The record header which says that a schema's text is in the current format.
 
-All schema records have it, except those of `is_former` schemas. Confluent's registry ignores headers, and compaction
-keeps them.
+All schema records have this header, except the records of `is_former` schemas, whose text may be in the format of an
+earlier klamm release. A header is used because Confluent's registry ignores headers, and compaction keeps them.
 """
 _EXACT_ESCAPES: Final = ("klamm.text", b"3")
-"""The record header that marks a schema as `has_exact_escapes`.
+"""The record header which says that a schema's text has correct escapes (`StoredSchema.has_exact_escapes`).
 
 It is written in addition to `_CURRENT_TEXT`, because earlier klamm releases look for that header.
 """
@@ -126,7 +126,10 @@ def association_record(association: Json, now_ms: int, *, exists: bool = True) -
 
 
 def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool, has_exact_escapes: bool) -> StoredSchema:
-    """Convert a schema record's value, possibly from an older release. Raises KeyError, TypeError or ValueError."""
+    """Convert the value of a schema record to a `StoredSchema`. The record may be from an older release.
+
+    Raises KeyError, TypeError or ValueError.
+    """
     references = tuple(
         Reference(str(row["name"]), str(row["subject"]), int(row["version"])) for row in value.get("references") or ()
     )

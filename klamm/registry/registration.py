@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 
 class Draft(NamedTuple):
-    """A schema as submitted in a request. `id` and `version` are used for imports."""
+    """A schema as submitted in a request.
+
+    `id` and `version` are given when a schema is imported with a fixed id and version.
+    """
 
     content: SchemaContent
     id: int = -1
@@ -49,7 +52,10 @@ class Registration:
     def register(
         self, subject: str, draft: Draft, now_ms: int, *, is_normal: bool = False
     ) -> Decision[Json, RegistryRecord]:
-        """Register a schema, and respond with its id and version. If the subject already has it, nothing is written."""
+        """Register a schema, and respond with its id and version.
+
+        If the subject already has the schema, nothing is written.
+        """
         state = self._state
         if split_subject(subject)[1] in ("__GLOBAL", "__EMPTY"):
             raise RegistryError(errors.INVALID_SUBJECT, f"The specified subject '{subject}' is not a valid.")
@@ -82,8 +88,9 @@ class Registration:
         return Decision(_response(stored), self._records(stored, is_import))
 
     def _without_text(self, subject: str, draft: Draft) -> Draft:
-        """Fill in a request that has no schema text with the latest version's schema, so that only the metadata
-        changes.
+        """Complete a request that has no schema text by using the text of the subject's latest version.
+
+        Such a request changes only the metadata.
         """
         latest = self._state.latest(subject)
         if latest is None:
@@ -144,9 +151,9 @@ class Registration:
         raise schema_not_found()
 
     def _in_contexts(self, subject: str) -> list[str]:
-        """Return the subjects to search.
+        """Return the context-qualified subjects in which to search for `subject`.
 
-        An unqualified subject is searched in all contexts, the default context first.
+        If `subject` names no context, it is searched in all contexts, starting with the default context.
         """
         context, name = split_subject(subject)
         if context != DEFAULT_CONTEXT:
@@ -205,7 +212,7 @@ class Registration:
     def _miscased(self, subject: str, schema: _Canonical, *, deleted: bool) -> _Canonical | None:
         """Find a copy of the schema that an earlier klamm release stored with wrong escapes (see `json_text.miscased`).
 
-        The schema then keeps its id and version.
+        If there is such a copy, it is used, so that the schema keeps its id and version.
         """
         content = replace(schema.content, text=miscased(schema.content.text))
         if content == schema.content or content.kind == "PROTOBUF" or self._find(subject, schema, deleted=deleted):
@@ -215,9 +222,9 @@ class Registration:
         return None if known is None or known.has_exact_escapes else earlier
 
     def _former(self, subject: str, stored_in: str, content: SchemaContent, is_normal: bool) -> SchemaContent | None:
-        """Find a copy that is stored in an earlier klamm release's text format, or return None.
+        """Find a stored copy of the schema in the text format of an earlier klamm release, or return None.
 
-        Such a schema keeps its id, even if the current release would reject it.
+        Such a schema keeps its id, even if the current release would reject the schema.
         """
         parsed, latest = self._parser.parse(content, subject), self._state.latest(stored_in)
         variants = [content]
@@ -241,9 +248,10 @@ class Registration:
         return in_other_form or stored_as([text] if is_normal else [text, content.text], is_anywhere=True)
 
     def _has_former(self, subject: str, content: SchemaContent, is_anywhere: bool) -> bool:
-        """Return whether the subject has this schema as an `is_former` version.
+        """Return whether the subject has this schema in a version that an earlier release or another program wrote
+        (`is_former`).
 
-        With `is_anywhere`, versions of all subjects in the context count, including soft-deleted ones.
+        If `is_anywhere` is set, the versions of all subjects in the context count, including soft-deleted ones.
         """
         state, context = self._state, context_of(subject)
         schema_id = state.id_of(context, content)

@@ -43,9 +43,10 @@ _RETRIED: Final = LEADER_MOVED | NO_RESPONSE | {errors.NOT_ENOUGH_REPLICAS, erro
 _REQUEST_MS: Final = 5000
 _CONFLICT_PAUSE_MS: Final = 5.0
 _KEPT_MS: Final = 600_000.0
-"""How long an unused copy of the state stays valid.
+"""How long a local copy of the registry's state stays valid while it is unused.
 
-After that it is reloaded, because compaction may have removed tombstones that the copy has not seen.
+After that, the state is loaded again from the start, because compaction may have removed tombstones that the copy has
+not seen.
 """
 
 
@@ -81,7 +82,7 @@ class RemoteStore:
     def execute(
         self, command: Command, *, body_bytes: int = 0, parses: bool = False, reads_all: bool = False
     ) -> Any | Reply[Any]:
-        """See `Store.execute`. Here every command runs on a worker thread."""
+        """Execute a command as described at `Store.execute`. This store runs every command on a worker thread."""
         broker = self._broker
         if error := size_error(
             body_bytes, broker.settings.log_config(broker.metadata.image, SCHEMAS_TOPIC).max_message_bytes
@@ -205,7 +206,10 @@ def _produce(batch: memoryview) -> LeaderRequest:
 
 
 def _as_store_error(error: KafkaError, code: int) -> KafkaError:
-    """Replace the code of a "leader unreachable" error with `code`, so that the request is retried if that is safe."""
+    """If `error` means that the leader was unreachable or has changed, return a copy with the error code `code`.
+
+    That code makes the request be retried if retrying is safe. Other errors are returned unchanged.
+    """
     if error.code not in LEADER_MOVED | NO_RESPONSE:
         return error
     return KafkaError(code, error.message or errors.info(error.code).message)

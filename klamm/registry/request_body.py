@@ -90,7 +90,10 @@ def read_metadata(tree: Json, name: str) -> Json | None:
 
 
 def _check_rules(tree: Json) -> None:
-    """Reject an invalid rule set. Valid ones are accepted but dropped, as in Confluent's community edition."""
+    """Raise RegistryError if the request has an invalid rule set.
+
+    A valid rule set is accepted but not stored, as in Confluent's community edition.
+    """
     rules = tree.get("ruleSet")
     if rules is None:
         return

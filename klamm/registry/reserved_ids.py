@@ -1,4 +1,7 @@
-"""The ids of schemas that a test has deleted with `reset` or `restore`. Clients cache ids, so these are not reused."""
+"""Reserves the ids of schemas that a test has deleted with `reset` or `restore`.
+
+These ids must not be given to other schemas, because clients cache them.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,7 @@ class ReservedIds:
 
     def __init__(self) -> None:
         self.highest: dict[str, int] = {}
-        """Context -> the highest id that it has assigned."""
+        """Maps each registry context to the highest schema id that has been assigned in it."""
         self._schemas: dict[tuple[str, int], tuple[_Identity, StoredSchema]] = {}
         self._ids: dict[_Identity, int] = {}
 
@@ -53,7 +56,10 @@ class ReservedIds:
             self._reserve(_identity(state, schema.subject, schema.content), schema)
 
     def update(self, other: ReservedIds) -> None:
-        """Merge in the reservations of `other`. If ids collide, which an import can cause, `other` wins."""
+        """Add the reservations of `other`.
+
+        If both reserve the same id, which can happen after an import, the reservation in `other` takes precedence.
+        """
         for identity, schema in other._schemas.values():
             self._reserve(identity, schema)
         for context, highest in other.highest.items():
@@ -67,11 +73,14 @@ class ReservedIds:
         self._ids[identity] = schema.id
 
     def id_of(self, state: Versions, subject: str, content: SchemaContent) -> int | None:
-        """Return the id that this schema had before, if any."""
+        """Return the id that this schema had before a `reset` or `restore` deleted it, or None."""
         return self._ids.get(_identity(state, subject, content)) if self._ids else None
 
     def schema(self, state: Versions, context: str, schema_id: int) -> StoredSchema | None:
-        """Return the schema that had this id, unless the schemas that it refers to are gone."""
+        """Return the deleted schema that had this id.
+
+        Returns None if there is none, or if the schemas that it references are gone.
+        """
         if (context, schema_id) not in self._schemas:
             return None
         identity, schema = self._schemas[context, schema_id]

@@ -69,7 +69,7 @@ class _LeaderState:
         self.state = RegistryState(reserved)
         self.operations = Operations(self.state, cluster_id)
         self.driver: Driver[RegistryRecord] | None = None
-        """None until the log is loaded."""
+        """The `Driver` that executes commands on the state and appends their records. None until the log is loaded."""
         self.is_loading = True
 
 
@@ -94,7 +94,10 @@ class SchemaStore:
         return self._led is not None and self._led.driver is not None
 
     def schema_counts(self) -> tuple[dict[str, int], dict[str, int]] | None:
-        """See `RegistryService.schema_counts`."""
+        """Count all versions and soft-deleted versions by schema type.
+
+        Returns None unless this node has loaded the topic as leader.
+        """
         if self._led is None or self._led.driver is None:
             return None
         return self._led.state.counts()
@@ -129,7 +132,7 @@ class SchemaStore:
     def execute(
         self, command: Command, *, body_bytes: int = 0, parses: bool = False, reads_all: bool = False
     ) -> Any | Reply[Any]:
-        """See `Store.execute`."""
+        """Execute a command as described at `Store.execute`."""
         led = self._led
         # Even a small schema can be slow: it may reference large ones, need many comparisons, or import a library.
         is_long = parses or body_bytes > LONG_BYTES

@@ -25,10 +25,11 @@ _FIRST_PRODUCER_ID: Final = 1 << 62
 
 
 def next_batch(records: Sequence[RegistryRecord], end_offset: int) -> bytes:
-    """Build the batch for a command that was computed from the log up to `end_offset`.
+    """Build the record batch for a command that was computed from the log up to `end_offset`.
 
-    The producer id is derived from that offset, and the sequence number is 0. So any leader, including Apache Kafka,
-    accepts only one batch per offset, and two nodes can never assign the same schema id.
+    The batch's producer id is derived from that offset, and its sequence number is 0. So any leader, including Apache
+    Kafka, appends only one batch that was built for the same offset. This ensures that two nodes never assign the same
+    schema id.
     """
     rows = [record.encode(offset) for offset, record in enumerate(records)]
     return build_batch(rows, producer_id=_FIRST_PRODUCER_ID + end_offset, producer_epoch=0, base_sequence=0)

@@ -42,7 +42,10 @@ _CONFIG_FIELDS: Final = (
     "defaultMetadata",
     "overrideMetadata",
 )
-"""The config fields in their stored order. Rule sets are accepted but dropped, as in Confluent's community edition."""
+"""The fields of a config, in the order in which they are stored.
+
+Rule sets are not among them: they are accepted but not stored, as in Confluent's community edition.
+"""
 
 
 def _scopes(subject: str) -> Iterator[str]:
@@ -169,9 +172,10 @@ def check_writable(state: RegistryState, subject: str) -> None:
 
 
 def check_mode(state: RegistryState, subject: str, *, is_import: bool) -> None:
-    """Raise RegistryError unless the mode allows this registration.
+    """Raise RegistryError unless the subject's mode allows this registration.
 
-    An import (with an explicit id) needs IMPORT mode.
+    A registration with an explicit id is an import. Imports need IMPORT mode, and other registrations are refused in
+    that mode.
     """
     check_writable(state, subject)
     is_import_mode = mode_for(state, subject) == IMPORT

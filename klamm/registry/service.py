@@ -45,9 +45,7 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
 _EXPECTED_STARTUP_FAILURES: Final = 5
-"""The number of failed attempts to create `_schemas` that are normal at startup, while other brokers are still
-registering.
-"""
+"""How many attempts to create `_schemas` are expected to fail at startup, while other brokers are still registering."""
 _RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
 
@@ -69,7 +67,11 @@ class _SchemasPartition(LocalCoordinatorPartition):
 
 
 class RegistryService(HttpService):
-    """Creates `_schemas` and keeps it compacted, keeps the state while this broker leads it, and serves the API."""
+    """The Schema Registry's HTTP service.
+
+    It creates the topic `_schemas`, keeps the topic compacted, and holds the registry's state while this broker leads
+    the topic.
+    """
 
     title = "Schema Registry"
     paths = frozenset({template.split("/")[1] for _, template, _ in OPERATIONS})
@@ -111,7 +113,9 @@ class RegistryService(HttpService):
         self._port = address.port
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
-        """Require READ or WRITE on `_schemas`, the same permission as for accessing that topic directly."""
+        """Return the permission that a request needs: READ or WRITE on `_schemas`, as for accessing that topic
+        directly.
+        """
         operation = Operation.WRITE if self._api.changes(request) else Operation.READ
         return ((operation, Resource(ResourceType.TOPIC, SCHEMAS_TOPIC)),)
 
@@ -137,7 +141,7 @@ class RegistryService(HttpService):
         return FORWARDED not in request.headers
 
     def used_ids(self) -> ReservedIds | None:
-        """Return the ids of all schemas; None unless this node is the primary and has loaded them."""
+        """Return the ids of all schemas, or None unless this node leads `_schemas` and has loaded it."""
         return self._store.used_ids()
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -153,7 +157,10 @@ class RegistryService(HttpService):
             self._store.on_resigned()
 
     def schema_counts(self) -> tuple[dict[str, int], dict[str, int]] | None:
-        """Count all versions and soft-deleted versions by schema type. Returns None unless this node is the primary."""
+        """Count all versions and soft-deleted versions by schema type.
+
+        Returns None unless this node leads `_schemas`.
+        """
         return self._store.schema_counts()
 
     async def stop(self) -> None:
@@ -184,8 +191,8 @@ class RegistryService(HttpService):
     def _serve(self, request: Request) -> Response | Reply[Response]:
         """Serve a request on this node.
 
-        Writes are refused if `_schemas` has records in any partition other than 0. The registry does not read those
-        records, so it could assign their schema ids again.
+        Writes are refused if `_schemas` has records in any partition other than 0, because the registry does not read
+        those records and could assign their schema ids again.
         """
         topic = self._broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
         for index in range(1, 0 if topic is None else len(topic.partitions)):

@@ -18,13 +18,13 @@ log = logging.getLogger(__name__)
 
 V = TypeVar("V")
 _Identity = tuple[str, str]
-"""(schema type, guid)."""
+"""The identity of a schema: its type, such as AVRO, and its GUID."""
 _Version = tuple[str, int]
-"""Subject and version."""
+"""A subject and a version number."""
 
 
 class _Ids:
-    """The ids of one context."""
+    """The schema ids of one registry context."""
 
     __slots__ = ("by_schema", "highest", "versions")
 
@@ -32,7 +32,7 @@ class _Ids:
         self.highest = 0
         self.by_schema: dict[_Identity, int] = {}
         self.versions: dict[int, dict[str, int]] = {}
-        """Id -> subject -> the last version with this id."""
+        """Maps a schema id, and then a subject, to the subject's latest version that has this id."""
 
 
 class RegistryState:
@@ -43,14 +43,19 @@ class RegistryState:
         self.subjects: dict[str, dict[int, StoredSchema]] = {}
         """Subject -> version -> schema, soft-deleted ones included."""
         self.configs: dict[str, Json] = {}
-        """Scope -> configuration. The scope is a subject, a context such as `:.east:`, or empty."""
+        """Maps a scope to its config.
+
+        A scope is a subject, a context such as `:.east:`, or "" for the default context.
+        """
         self.modes: dict[str, str] = {}
         self.contexts: set[str] = set()
         """All contexts but the default one."""
         self.associations: dict[str, tuple[Json, int, int]] = {}
-        """Key -> the association, and the times of its first and last record."""
+        """Maps an association's record key to the association, its creation time, and the time of its last update."""
         self.has_former_texts = False
-        """Whether any `is_former` schema has been loaded."""
+        """Whether any loaded schema was written by an earlier klamm release or another program
+        (`StoredSchema.is_former`).
+        """
         self.removals = 0
         """The number of versions that were removed or replaced.
 
@@ -58,7 +63,7 @@ class RegistryState:
         """
         self._ids: dict[str, _Ids] = {}
         self._referencing: dict[_Version, dict[_Version, None]] = {}
-        """Version -> the versions that refer to it."""
+        """Maps a (subject, version) pair to the versions that reference it."""
 
     # --- reading
 
@@ -91,16 +96,16 @@ class RegistryState:
         return max(0 if ids is None else ids.highest, self.reserved.highest.get(context, 0))
 
     def used_ids(self) -> ReservedIds:
-        """Return reservations for all ids of this state."""
+        """Return a `ReservedIds` that reserves the ids of all schemas in this state."""
         used = ReservedIds()
         used.add(self, (schema for versions in self.subjects.values() for schema in versions.values()))
         used.highest = {context: ids.highest for context, ids in self._ids.items()}
         return used
 
     def with_id(self, context: str, schema_id: int) -> list[StoredSchema]:
-        """Return the version that has this id from each subject, including soft-deleted versions.
+        """Return, from each subject that has this schema id, the version with that id.
 
-        The order is the same as in Confluent's registry.
+        Soft-deleted versions are included. The order is the same as in Confluent's registry.
         """
         ids = self._ids.get(context)
         versions = {} if ids is None else ids.versions.get(schema_id, {})
@@ -132,7 +137,10 @@ class RegistryState:
     # --- changing
 
     def apply(self, record: RegistryRecord) -> None:
-        """Apply a record. Unknown and damaged ones are skipped, as other programs can write to the topic."""
+        """Apply a record of `_schemas`.
+
+        Unknown and damaged records are skipped, because other programs can write to the topic.
+        """
         key, value, timestamp_ms = record.key, record.value, record.timestamp_ms
         try:
             match key.get("keytype"):

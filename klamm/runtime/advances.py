@@ -1,7 +1,7 @@
 """Tracks the time that tests have added to the age of a cluster's state with the `advance` control.
 
-No clock is moved, so all stored timestamps are real. Instead, anything with a timestamp from before an advance counts
-as older by that advance's duration.
+No clock is moved, so all stored timestamps are real. Instead, anything with a timestamp from before an `advance` call
+counts as older by that call's duration.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ class Advances(NamedTuple):
         return Advances((*self.times_ms, time_ms), (*self.sums_ms, self.sums_ms[-1] + span_ms))
 
     def added_ms(self, time_ms: int) -> int:
-        """Return how much to add to the age of the timestamp `time_ms`: the total duration of the advances at or after
-        it.
+        """Return how much to add to the age of the timestamp `time_ms`.
+
+        That is the total duration of the `advance` calls that were made at or after that time.
         """
         return self.sums_ms[-1] - self.sums_ms[bisect_left(self.times_ms, time_ms)]

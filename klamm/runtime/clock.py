@@ -36,7 +36,7 @@ class Clock(Protocol):
 
 
 class _SystemTime:
-    """Reads the real time, even if a test in this process has frozen Python's clock."""
+    """Reads the real time, even if a test in this process has frozen Python's `time` module."""
 
     def time_ms(self) -> int:
         return real_time.time_ns() // 1_000_000

@@ -1,7 +1,8 @@
-"""Runs slow disk I/O off the event loop: on one thread, on a pool with a lane for each log, or inline.
+"""Runs slow disk I/O outside the event loop: on one thread, on a thread pool, or inline.
 
-Jobs in the same lane run in submission order; with a single thread, all jobs do. A job never touches a log's state: it
-gets copies as arguments, and reports its result on the event loop through `done`.
+Each job belongs to a lane, for example one lane for each log. Jobs in the same lane run in submission order. With a
+single thread, all jobs run in that order. A job never touches a log's state: it gets copies as arguments, and reports
+its result on the event loop through the callback `done`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ Done = Callable[[Exception | None], None]
 
 
 class IoThread(Protocol):
-    """Runs the jobs of each lane in the order in which they were submitted."""
+    """Runs I/O jobs outside the event loop.
+
+    Jobs with the same `lane` key run in the order in which they were submitted.
+    """
 
     @property
     def is_idle(self) -> bool:
@@ -172,10 +176,10 @@ def _nothing(_: Exception | None) -> None:
 
 
 class LanesIo(_Threads):
-    """A thread pool for fsyncs. If they run concurrently, a file system can combine them into one commit.
+    """A thread pool for fsyncs. They run concurrently so that the file system can combine them into one commit.
 
-    Threads are started on demand. Results are delivered in batches: one event loop callback delivers all jobs that have
-    finished by the time it runs.
+    Threads are started on demand. Results are delivered in batches: one event loop callback delivers the results of all
+    jobs that have finished by the time it runs.
     """
 
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object], threads: int) -> None:

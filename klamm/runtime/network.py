@@ -103,7 +103,10 @@ class TcpNetwork:
 
 
 def can_outlive_listener(transport: asyncio.BaseTransport | None) -> bool:
-    """Return whether a connection can stay open while its port is bound again. Windows keeps the port in use."""
+    """Return whether a connection can stay open while its listener's port is bound again.
+
+    That is not possible on Windows, where an open connection keeps the port in use.
+    """
     return os.name == "posix" and transport is not None and transport.get_extra_info("socket") is not None
 
 

@@ -34,8 +34,8 @@ class _Callbacks(list[Callable[[Any], None]]):
 class Reply(Generic[R]):
     """A pending result that is resolved once, with a value or an error. An error that is never read is dropped.
 
-    Callbacks must not raise. If one does, `resolve` logs the error and returns, because its caller often has more
-    replies to resolve.
+    Callbacks must not raise. If one does, `resolve` logs the exception instead of raising it, because the caller of
+    `resolve` often has more replies to resolve.
     """
 
     __slots__ = ("_callback", "_result", "is_resolved")
@@ -143,9 +143,9 @@ def mapped(response: R | Reply[R], shape: Callable[[R], S]) -> S | Reply[S]:
 
 
 def gather(responses: Sequence[R | Reply[R]]) -> list[R] | Reply[list[R]]:
-    """Return all results in order, or a reply for them if any is pending.
+    """Return the results of all `responses` in order. If any of them is still pending, return a `Reply` for that list.
 
-    If several fail, the error of the first one in the list is used.
+    If several responses fail, the first one in the list determines the error.
     """
     pending = [response for response in responses if isinstance(response, Reply)]
 

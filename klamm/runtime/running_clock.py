@@ -1,6 +1,7 @@
-"""A clock that skips event loop stalls, for nodes that share an event loop.
+"""A clock that does not count the time during which the event loop is stalled, for nodes that share an event loop.
 
-A stall stops all of these nodes at once, so no node may conclude from it that another has timed out.
+A stall stops all of these nodes at once. If the stall counted, a node could wrongly conclude that another node has
+timed out.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ class RunningClock:
         self._real = real
         self.time_ms, self.call_soon = real.time_ms, real.call_soon
         self._last = real.monotonic_ms(), 0.0
-        """The last real reading and the total stalled time. They are one tuple, because other threads read them too."""
+        """The last reading of the real clock, and the total stalled time.
+
+        They are stored as one tuple, so that other threads always read a consistent pair.
+        """
         self._tick()
 
     def monotonic_ms(self) -> float:

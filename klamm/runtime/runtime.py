@@ -21,9 +21,12 @@ R = TypeVar("R")
 class Runtime:
     """Holds all of a node's pending work except network I/O. Use it only on the node's event loop.
 
-    `clock` is real time. It is used for scheduler time slices, sockets, long polls, retries, commit timeouts and node
-    liveness. `kafka_clock` is the time in which Kafka's state ages: member sessions, transactions, share locks,
-    retention and record timestamps. A test can move or stop `kafka_clock` while the cluster keeps running.
+    It has two clocks:
+
+    - `clock` is real time. It is used for scheduler time slices, sockets, long polls, retries, commit timeouts and node
+      liveness.
+    - `kafka_clock` is the time in which Kafka's state ages: member sessions, transactions, share locks, retention and
+      record timestamps. A test can move or stop `kafka_clock` while the cluster keeps running.
     """
 
     def __init__(self, clock: Clock, kafka_clock: Clock | None = None, new_io: NewIo = new_thread_io) -> None:
@@ -42,8 +45,9 @@ class Runtime:
     def in_thread(self, work: Callable[[], R], thread: str, *, may_hang: bool = False) -> Reply[R]:
         """Run `work` on the thread named `thread`. The reply resolves on the event loop, unless the node has stopped.
 
-        Each thread runs its work in order, so a slow kind of work does not delay other kinds. Set `may_hang` if the
-        work waits for another server and touches no node state; shutdown then does not wait for it.
+        Each thread runs its work in order. Use one thread name for each kind of work, so that a slow kind does not
+        delay the others. Set `may_hang` if the work waits for another server and touches no node state; shutdown then
+        does not wait for it.
         """
         reply: Reply[R] = Reply()
         results: list[R] = []
@@ -66,7 +70,11 @@ class Runtime:
         return reply
 
     def new_io(self, name: str, threads: int) -> IoThread:
-        """Create threads for disk I/O. Their jobs must not be dropped, so the caller has to drain and close them."""
+        """Create threads for disk I/O.
+
+        The runtime does not close these threads, because their jobs must not be dropped. The caller has to drain and
+        close them.
+        """
         io = self._new_io(name, threads)
         self._all_threads.add(io)
         return io
@@ -100,7 +108,9 @@ class KafkaClock:
         self.advances = Advances()
 
     def age_ms(self, time_ms: int) -> int:
-        """Return the age of a wall time that a broker has stored, including the time that tests have added since."""
+        """Return the age of a timestamp that a broker has stored, including the time that the `advance` control has
+        added to it.
+        """
         age_ms = self.time_ms() - time_ms
         return age_ms + self.advances.added_ms(time_ms) if self.advances.times_ms else age_ms
 

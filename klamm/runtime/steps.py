@@ -28,9 +28,9 @@ MS_PER_TURN: Final = 8.0
 """The scheduler's time slice per event loop iteration."""
 LANE_STEPS: Final = 32
 LANE_MS: Final = 8.0
-"""A lane's time limit per event loop iteration.
+"""The maximum time for which a `Lane` runs steps in one event loop iteration.
 
-The limit `LANE_STEPS` is not enough, because a step may block on a busy disk.
+The limit on the number of steps, `LANE_STEPS`, is not enough, because a step may block on a busy disk.
 """
 
 
@@ -46,9 +46,10 @@ class Scheduler:
         self.is_closed = False
 
     def begin(self, work: Work[R], scope: Scope | None = None) -> R | Reply[R]:
-        """Run the first step. If the work finishes, return its result or raise its exception; otherwise return a reply.
+        """Start `work` by running its first step now.
 
-        An exception from a later step is logged if nothing waits for the reply.
+        If the work finishes in that step, this returns its result or raises its exception. Otherwise it returns a
+        `Reply` for the result. An exception from a later step is logged if nothing waits for that reply.
         """
         try:
             waits_for = next(work)
@@ -104,7 +105,10 @@ class Scheduler:
 
 
 class Scope:
-    """Groups the work of an owner that may stop before its node does, such as a service."""
+    """A group of running work that can be abandoned together.
+
+    It is for an owner that may stop before its node does, such as an HTTP service.
+    """
 
     def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
@@ -154,9 +158,9 @@ class _RunningWork(Generic[R]):
 class Lane:
     """Runs generators one after another, for example to apply metadata changes in order. The generators have no result.
 
-    If the lane is idle, a generator that needs at most `LANE_STEPS` steps and `LANE_MS` completes immediately. If a
-    generator yields a reply, the lane waits for that reply. A generator's exception propagates to the caller or the
-    event loop, and later generators still run.
+    If the lane is idle, a new generator starts immediately, and completes at once unless it needs more than
+    `LANE_STEPS` steps or `LANE_MS`. If a generator yields a reply, the lane waits for that reply. A generator's
+    exception propagates to the caller or the event loop, and later generators still run.
     """
 
     def __init__(self, steps: Scheduler) -> None:

@@ -16,18 +16,18 @@ V = TypeVar("V")
 _EARLY_MS: Final = 0.5
 """How much earlier than its due time a timer may fire.
 
-Event loops round times, so a callback can run slightly early.
+This tolerance is needed because event loops round times, so their callbacks can run slightly early.
 """
 _STALE_MIN: Final = 64
 _NOWHERE: Final = math.inf
-"""The `queued_ms` of a timer that was cancelled or has fired."""
+"""The value of `_Entry.queued_ms` for a timer that is not in the queue, because it was cancelled or has fired."""
 
 
 class _Entry(Generic[K, V]):
     """One timer.
 
-    Its position in the queue, `queued_ms`, can be earlier than its due time, `due_ms`. In that case it is requeued when
-    `queued_ms` is reached.
+    `queued_ms` is the time under which the timer is stored in the heap. If the timer was postponed, that is earlier
+    than its due time, `due_ms`, and the timer is requeued when `queued_ms` is reached.
     """
 
     __slots__ = ("due_ms", "key", "queued_ms", "value")
@@ -38,7 +38,10 @@ class _Entry(Generic[K, V]):
 
 
 class Timers(Generic[K, V]):
-    """Calls `fire(key, value)` for each timer when it is due, one per event loop iteration."""
+    """A set of timers with keys.
+
+    It calls `fire(key, value)` for each timer that is due, one timer per event loop iteration.
+    """
 
     def __init__(self, clock: Clock, fire: Callable[[K, V], None]) -> None:
         self._clock, self._fire = clock, fire
@@ -105,7 +108,7 @@ class Timers(Generic[K, V]):
     def take_due(self) -> list[K]:
         """Remove all due timers without firing them, and return their keys.
 
-        This lets a `fire` callback handle them together.
+        A `fire` callback can call this to handle all due timers at once.
         """
         keys = []
         while self.has_due():

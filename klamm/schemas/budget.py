@@ -1,6 +1,6 @@
-"""Limits the work of converting one key or value.
+"""Limits the work of converting one key or value. Work is measured in "items", such as fields and array elements.
 
-A few bytes can expand to millions of items, and a schema can require millions of checks.
+The limit is needed because a few bytes can expand to millions of items, and a schema can require millions of checks.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ R = TypeVar("R")
 ITEMS_FREE: Final = 200_000
 ITEMS_PER_BYTE: Final = 32
 ITEMS_MAX: Final = 2_000_000
-"""The maximum number of items that a single value may cost, regardless of its size."""
+"""The maximum number of items that converting a single key or value may process, regardless of its size in bytes."""
 LEVELS_MAX: Final = 100
 CHARACTERS_PER_ITEM: Final = 64
 """The number of characters in a string that cost as much as one item.
@@ -57,7 +57,7 @@ class _Meter:
 
 
 _meter: Final = ContextVar[_Meter]("meter")
-"""The meter of the running conversion.
+"""The `_Meter` that counts the work of the running conversion.
 
 It is a context variable, because the libraries' callbacks have no argument through which to pass it.
 """

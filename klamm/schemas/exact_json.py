@@ -1,7 +1,7 @@
 """Reads and writes the JSON of keys and values without reformatting numbers: `1.10` stays `1.10`.
 
-On a worker thread, these functions do not starve the event loop: C code never holds the GIL for long without calling
-back into Python.
+When these functions run on a worker thread, they do not starve the event loop, because the C code that they use never
+holds the GIL for long without calling back into Python.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ from json.scanner import py_make_scanner  # type: ignore[attr-defined]
 from typing import Any, Final, NoReturn
 
 _AT_ONCE_MAX: Final = 400_000
-"""The maximum length of a text that the C scanner parses without interruption. Parsing this much takes up to 10 ms."""
+"""The maximum length of a JSON text that the `json` module's C scanner may parse without interruption.
+
+Parsing this much takes up to 10 ms.
+"""
 _DIGITS_MAX: Final = 4000
 """The maximum number of digits that are converted to an `int`. Python refuses to convert much longer integers."""
 _HOOKED: Final = re.compile(r"[}0-9],")
-"""Matches the end of an object or a number, where the scanner calls a hook."""
+"""Matches the end of a JSON object or number. At these positions the C scanner calls back into Python."""
 _TOKENS: Final = re.compile(r'(?:"[^"\\]*+(?:\\.[^"\\]*+)*+"|[^" \t\r\n]++){1,100}+')
 
 

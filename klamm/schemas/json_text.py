@@ -77,7 +77,7 @@ def json_string(text: str) -> str:
 def miscased(text: str) -> str:
     r"""Return a JSON text with the wrong escapes that earlier klamm releases stored.
 
-    They mistook the text after an escaped backslash for an escape, and so changed `\\u001f` to `\\u001F`.
+    Those releases mistook the text after an escaped backslash for an escape, and so changed `\\u001f` to `\\u001F`.
     """
     return _CONTROL.sub(_with_upper_case_digits, text)
 

@@ -29,9 +29,10 @@ def parse(kind: str, text: str, referenced: Sequence[Referenced], is_new: bool) 
 
 
 def codecs(kind: str, text: str, referenced: Sequence[tuple[str, str]]) -> dict[tuple[int, ...], Codec]:
-    """Build a schema's codecs, keyed by Protobuf message indexes; Avro and JSON Schema have the single key `()`.
+    """Build a schema's codecs. Raises ValueError or RecursionError.
 
-    `referenced` holds (name, text) pairs in dependency order. Raises ValueError or RecursionError.
+    For Protobuf, there is one codec for each message, keyed by its message indexes. Avro and JSON Schema have one codec
+    with the key `()`. `referenced` has the (name, text) pairs of the referenced schemas in dependency order.
     """
     if kind == "JSON":
         from klamm.schemas.json_schema.values import JsonSchemaCodec

@@ -37,7 +37,7 @@ _Texts = tuple[str, str, tuple[tuple[str, str], ...]]
 SMALL_BYTES: Final = 16384
 """The maximum size of a value that is converted on the event loop. Larger values are converted on a worker thread."""
 _QUICK_ITEMS: Final = 1000
-"""The maximum number of items in a value that is converted on the event loop, which takes about 3 ms.
+"""The maximum number of items in a value that is converted on the event loop. Converting this many takes about 3 ms.
 
 A value that turns out to have more items is converted on a worker thread.
 """
@@ -58,8 +58,8 @@ class NoSchemaError(ValueError):
 class Schema(NamedTuple):
     """A registered schema with its codecs.
 
-    `kind` is AVRO, JSON or PROTOBUF. `context` is its subjects' prefix, such as `:.team:`, or "" for the default
-    context.
+    `kind` is AVRO, JSON or PROTOBUF. `context` is the schema's registry context in the form of a subject prefix, such
+    as `:.team:`, or "" for the default context.
     """
 
     id: int
@@ -97,9 +97,10 @@ class Form(NamedTuple):
         return self.prefix + self.codec.write(value, is_standard=is_standard)
 
     def decodes_to(self, data: bytes, text: str) -> bool:
-        """Return whether `data` deserializes to `text`, JSON from `write_exact`. Raises ValueError like `read`.
+        """Return whether `data` deserializes to `text`, which is JSON from `write_exact`.
 
-        Callers then resend `data` unchanged, which preserves map order and fields that the schema lacks.
+        If it does, callers can send `data` unchanged instead of serializing `text`. That preserves the order of map
+        entries, and fields that the schema lacks. Raises ValueError like `read`.
         """
         return data.startswith(self.prefix) and write_exact(self.read(data, is_readable=True)) == text
 
@@ -110,8 +111,9 @@ def naming_header(part: str, headers: Headers) -> bytes | None:
 
 
 class Schemas:
-    """A caching Schema Registry client. Use `fresh` for each request, because an id can be reassigned to another
-    schema.
+    """A caching Schema Registry client.
+
+    Call `fresh` to get a new client for each request, because a cached id can be reassigned to another schema.
 
     `registry` is None if no registry runs. If `runtime` is None, all work runs synchronously on the calling thread.
     """
@@ -119,7 +121,10 @@ class Schemas:
     def __init__(self, registry: Handler | None, runtime: Runtime | None = None) -> None:
         self._registry, self._runtime = registry, runtime
         self._compiled: dict[_Texts, dict[tuple[int, ...], Codec] | str] = {}
-        """The compiled codecs, or the error message if compiling failed. Shared with `fresh` copies."""
+        """A cache with each schema's compiled codecs, or the error message if compiling failed.
+
+        The clients that `fresh` returns share this cache.
+        """
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
         self._step_items = 0
@@ -203,8 +208,9 @@ class Schemas:
         return codecs
 
     def ask(self, path: str, body: dict[str, Any] | None = None) -> Work[Any]:
-        """Send the registry a GET request, or a POST if `body` is given, and return the cached JSON. Raises
-        NoSchemaError.
+        """Send the registry a GET request, or a POST if `body` is given, and return the response's JSON.
+
+        Responses are cached. Raises NoSchemaError.
         """
         if self._registry is None:
             raise NoSchemaError("the Schema Registry is off; start the broker with --registry or --http", 503)
@@ -228,10 +234,10 @@ class Schemas:
         return content
 
     def convert(self, work: Callable[[], R], size: int, budget: Budget | None = None) -> Work[R]:
-        """Run a codec call for a value of `size` bytes, by default with a new budget. Raises ValueError.
+        """Run `work`, which serializes or deserializes a value of `size` bytes, and return its result.
 
-        Small values are first tried on the event loop, and rerun on a worker thread if they are too expensive. So
-        `work` may be called twice.
+        Raises ValueError. `budget` limits the work, and defaults to a new `Budget`. Small values are first tried on the
+        event loop, and are converted again on a worker thread if they are too expensive. So `work` may be called twice.
         """
         budget = budget or Budget(size)
         if self._runtime is None or size > SMALL_BYTES:
@@ -314,9 +320,9 @@ def _in_context(context: str, separator: str) -> str:
 
 
 def _read_indexes(data: bytes, position: int) -> tuple[tuple[int, ...], int]:
-    """Read the Protobuf message indexes, and return them with the next position.
+    """Read the Protobuf message indexes at `position`. Return them, and the position after them.
 
-    A zero byte means the first message.
+    A single zero byte is the short form for the schema's first message.
     """
     indexes = []
     try:

@@ -9,16 +9,19 @@ from klamm.tuples import NamedTuple
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s-]+={0,2}")
 NAME_LENGTH_MAX: Final = 1000
-"""The maximum length of a full name. A long namespace is costly, because the name of each of its types repeats it."""
-CHANGES_MAX: Final = 1000
-"""The maximum number of changes to report.
+"""The maximum length of a type's full name, including its namespace.
 
-A change in a reused type is reported at each use, so the number of changes can grow exponentially.
+A long namespace is costly, because it is repeated in the name of each of its types.
+"""
+CHANGES_MAX: Final = 1000
+"""The maximum number of changes that a schema comparison reports.
+
+A change in a reused type is reported at each use, so without a limit the number could grow exponentially.
 """
 STEPS_MAX: Final = 1_000_000
 """The maximum number of steps for one comparison, or for validating one schema.
 
-A 1 MiB schema needs up to half as many.
+A schema of 1 MiB needs up to half of this limit.
 """
 
 
@@ -58,9 +61,10 @@ class ParsedSchema(Protocol):
         ...
 
     def former_text(self, *, is_normal: bool) -> str:
-        """Return the text that klamm 0.1 would have stored, which can differ from Confluent's.
+        """Return the text that klamm 0.1 would have stored for this schema.
 
-        Used to find old schemas.
+        This text can differ from the text that Confluent's registry stores. It is used to find schemas that klamm 0.1
+        has stored.
         """
         ...
 
@@ -84,5 +88,8 @@ class Referenced(NamedTuple):
 
 
 def is_descriptor(text: str) -> bool:
-    """Return whether a Protobuf schema is a base64 descriptor. A .proto file always contains non-base64 characters."""
+    """Return whether the text of a Protobuf schema is a base64-encoded descriptor, rather than a .proto file.
+
+    The two cannot be confused, because a .proto file always contains characters that are not in base64.
+    """
     return _BASE64.fullmatch(text.rstrip()) is not None

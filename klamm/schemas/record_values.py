@@ -1,7 +1,7 @@
 """Converts between records and JSON lines whose keys and values have schemas, for the CLI and controls.
 
-A line's `key_schema` and `value_schema` select the schemas. If one is null, that key or value uses the format of
-`record_json.py`.
+A line's fields `key_schema` and `value_schema` select the schemas. If one of these fields is null, the corresponding
+key or value uses the plain format of `record_json.py`.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ if TYPE_CHECKING:
 
 _NOT_FOUND: Final = 404
 _CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "message": str, "base64": str}
-"""The fields and types of a `key_schema` or `value_schema` object."""
+"""The fields that a `key_schema` or `value_schema` object may have, with their types."""
 
 
 class Decoded(NamedTuple):
     """A deserialized key or value.
 
-    If `schema` is None, `content` is the raw bytes. If that is because decoding failed, `error` has the reason.
+    If `schema` is None, the data was not deserialized, and `content` is the raw bytes. If deserializing was tried and
+    failed, `error` has the reason.
     """
 
     content: Any
@@ -106,7 +107,10 @@ def choice_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
 
 
 def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]) -> Work[Form]:
-    """Resolve a schema selector. The default is the latest version of the topic's subject. Raises ValueError."""
+    """Return the `Form` (schema and wire format) that the schema selector `choice` names. Raises ValueError.
+
+    The default is the latest version of the topic's key or value subject.
+    """
     subject = choice.get("subject", f"{topic}-{part}")
     if not subject:
         raise ValueError("the subject is empty")
@@ -124,8 +128,8 @@ def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]
 def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | None] = {}) -> Work[NewRecord]:
     """Serialize a parsed line into a record. Raises ValueError.
 
-    `forms` maps "key" or "value" to a schema that overrides the line's own. It also applies if the line has no schema
-    field for that part.
+    `forms` maps "key" or "value" to the schema to use for that part. Such a schema overrides the one that the line
+    selects, and also applies if the line has no schema field for that part.
     """
     fields = {f"{part}_schema" for part in PARTS}
     if not isinstance(row, dict):
@@ -150,9 +154,10 @@ def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | No
 def _beside_header(
     schemas: Schemas, topic: str, part: str, record: NewRecord, form: Form
 ) -> Work[tuple[NewRecord, Form]]:
-    """Reconcile a record's schema id header with `form`, and return the record and the form to use.
+    """Make a record's schema id header consistent with `form`, and return the record and the form to use.
 
-    If the header names the same schema, the form loses its prefix. Otherwise the misleading header is removed.
+    If the header names the same schema, the returned form writes no schema id prefix. If it names another schema, the
+    header is removed, because it would mislead consumers.
     """
     with suppress(ValueError):
         named = yield from schemas.of_record(topic, part, b"", record.headers)

@@ -8,7 +8,7 @@ DEFAULT_CONTEXT: Final = "."
 GLOBAL_CONTEXT: Final = ".__GLOBAL"
 """The name of the global context. Its config and mode apply to all contexts that have none of their own."""
 ANY_CONTEXT: Final = ":*:"
-"""The prefix of a subject that selects all contexts."""
+"""The prefix that stands for all contexts. For example, `:*:orders` selects `orders` in every context."""
 
 
 def split_subject(subject: str) -> tuple[str, str]:
@@ -46,7 +46,10 @@ def context_prefix(subject: str) -> str:
 
 
 def matches_prefix(subject: str, prefix: str) -> bool:
-    """Return whether a subject matches `prefix`. An unqualified prefix matches only in the default context."""
+    """Return whether a subject matches `prefix`.
+
+    A prefix that names no context matches only subjects in the default context.
+    """
     context, name = split_subject(subject)
     if prefix.startswith(ANY_CONTEXT):
         return name.startswith(prefix[len(ANY_CONTEXT) :])

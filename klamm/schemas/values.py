@@ -25,13 +25,18 @@ class Codec(Protocol):
         ...
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
-        """Deserialize a value. With `is_readable`, dates and times are strings, and Protobuf defaults are included."""
+        """Deserialize a value.
+
+        If `is_readable` is set, dates and times are returned as strings, and Protobuf fields that have their default
+        value are included.
+        """
         ...
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
-        """Serialize a value in either form that `read` returns.
+        """Serialize a value. It may be in the form that `read` returns with or without `is_readable`.
 
-        With `is_standard`, a string for a decimal can also be its raw bytes, as in Avro's JSON encoding.
+        If `is_standard` is set, a string that is given for a decimal can also be the decimal's raw bytes, as in Avro's
+        JSON encoding.
         """
         ...
 
@@ -70,7 +75,11 @@ def whole_number(value: Any) -> int | None:
 
 
 def real_number(value: Any, *, is_single: bool) -> float:
-    """Convert a number, "NaN" or "Infinity" to the nearest double or float. Raises MismatchError, also on overflow."""
+    """Convert a number, "NaN" or "Infinity" to the nearest double, or to the nearest 32-bit float if `is_single` is
+    set.
+
+    Raises MismatchError for any other value, and if the number overflows.
+    """
     if isinstance(value, str) and value in _NOT_FINITE:
         return _NOT_FINITE[value]
     try:
@@ -82,8 +91,9 @@ def real_number(value: Any, *, is_single: bool) -> float:
 
 
 def shown_real(number: float, *, is_single: bool) -> float | str:
-    """Convert a double or float for JSON. A float gets the fewest digits that identify it: 0.1, not
-    0.10000000149011612.
+    """Convert a double, or a 32-bit float if `is_single` is set, to its JSON value.
+
+    A 32-bit float gets the fewest digits that identify it, for example 0.1 instead of 0.10000000149011612.
     """
     if not math.isfinite(number):
         return "NaN" if math.isnan(number) else "Infinity" if number > 0 else "-Infinity"

@@ -24,16 +24,16 @@ class System(Protocol):
     # -- files --
 
     def native_path(self, path: str, is_tree: bool = False, /) -> str:
-        """Convert a path so that Python's functions accept it, even if it is long or has a reserved name.
+        """Convert a path so that Python's functions accept it, even if it is long or has a name that Windows reserves.
 
-        With `is_tree`, the result also works as a prefix of all paths below it.
+        If `is_tree` is set, the result is also valid as a prefix of all paths below it.
         """
 
     def open_file(self, path: str, flags: int, mode: int, /) -> int:
         """Open a file like `os.open`. It can be renamed and removed while open, and children do not inherit it."""
 
     def read_at(self, fd: int, size: int, position: int, /) -> bytes:
-        """Read up to `size` bytes. Several threads may use one descriptor."""
+        """Read up to `size` bytes at `position`. Several threads may use the same descriptor concurrently."""
 
     def write_at(self, fd: int, data: bytes | bytearray | memoryview, position: int, /) -> int:
         """Write at `position`, and return the number of bytes written, which may be fewer than requested."""
@@ -81,7 +81,7 @@ class System(Protocol):
         """Set a socket's options before it is bound.
 
         The socket can then bind a port that still has closing connections, but not a port on which another socket
-        listens. Sockets with `is_shared` can bind the same port.
+        listens. Several sockets can bind the same port if `is_shared` is set for all of them.
         """
 
     def descriptor_limit(self) -> int:
@@ -107,7 +107,10 @@ class System(Protocol):
         """Call `callback` on SIGUSR1, or on its Windows substitute."""
 
     def on_break_key(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
-        """Make Ctrl-Break call `callback` instead of the `on_stop` handler. Only on Windows, which lacks SIGUSR1."""
+        """Make Ctrl-Break call `callback` instead of the `on_stop` handler.
+
+        This has an effect only on Windows, where the key is a substitute for SIGUSR1.
+        """
 
     def send_user_signal(self, pid: int, /) -> None:
         """Trigger the `on_user_signal` callback of another process."""
@@ -115,7 +118,10 @@ class System(Protocol):
     def spawn_python(
         self, arguments: Sequence[str], environment: Mapping[str, str], stderr: int | None = None, /
     ) -> subprocess.Popen[bytes]:
-        """Start this Python interpreter with pipes for stdin and stdout. The terminal's signals do not reach it."""
+        """Start a child process that runs this Python interpreter, with pipes for stdin and stdout.
+
+        Signals from the terminal, such as Ctrl-C, do not reach the child.
+        """
 
     def resume(self, child: subprocess.Popen[bytes], /) -> None:
         """Let a child continue if a signal has suspended it."""

@@ -1,7 +1,8 @@
-"""Raises the file descriptor limit, and reserves descriptors so that connections cannot starve logs and syncs.
+"""Raises the file descriptor limit, and keeps a reserve of descriptors that client connections cannot use up.
 
-Running out of descriptors is not a disk failure. The next file gets a reserved descriptor, and closing a file refills
-the reserve. If the reserve is empty too, threads other than the event loop wait and retry.
+Logs and fsyncs need descriptors, and running out of them must not be treated as a disk failure. If no descriptor is
+free, opening a file takes one from the reserve, and closing a file refills the reserve. If the reserve is empty too,
+threads other than the event loop wait and retry.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ T = TypeVar("T")
 USEFUL_MAX: Final = 1 << 20
 """The highest descriptor limit to ask for.
 
-More is useless, and slows down programs that iterate over all descriptors.
+A higher limit is useless, and slows down programs that iterate over all descriptors.
 """
 OPEN_MAX: Final = 10_240
 """The descriptor limit that every macOS allows. macOS may refuse a higher one even if the hard limit is infinite."""
@@ -71,9 +72,11 @@ class Descriptors:
                 sys.meta_path = [self, *others] if count else others
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
-        """Free the reserve before a module is imported, if no other descriptor is free.
+        """Close the reserved descriptors before a module is imported, if the import would otherwise find no free
+        descriptor.
 
-        While there is a reserve, this object is the first finder in `sys.meta_path`. It finds nothing itself.
+        This is an import hook: while there is a reserve, this object is the first finder in `sys.meta_path`. It never
+        finds a module itself.
         """
         try:
             os.close(os.dup(self._null))
@@ -104,7 +107,10 @@ class Descriptors:
 
     @contextmanager
     def lend(self) -> Iterator[None]:
-        """Free the whole reserve during a block that cannot be retried. Other threads may use some of it meanwhile."""
+        """Close all reserved descriptors during a block that needs descriptors and cannot be retried.
+
+        Other threads may take some of the freed descriptors meanwhile.
+        """
         with self._lock:
             self._loans += 1
             while self._spares:
@@ -153,11 +159,14 @@ class Descriptors:
 
 
 DESCRIPTORS: Final = Descriptors()
-"""The only instance, because the descriptor limit applies to the whole process and all nodes in it."""
+"""The only instance of `Descriptors`.
+
+There is only one because the descriptor limit applies to all nodes in the process.
+"""
 importing: Final = DESCRIPTORS.lend
 """A context manager for imports that a running node cannot retry.
 
 `find_spec` frees the reserved descriptors for any import that needs them, but another thread may reserve them again
-before the import opens its file. `with importing():` prevents that. It takes up to 64 system calls, so keep it off the
-path of ordinary requests.
+before the import opens its file. `with importing():` prevents that. Each use takes up to 64 system calls, so do not use
+it for ordinary requests.
 """

@@ -18,9 +18,9 @@ if sys.platform != "win32":
 
 
 def start(commands: Sequence[Sequence[str]], output: Path, pid_file: Path, environment: Mapping[str, str]) -> None:
-    """Run the commands in order, detached, stopping at the first failure. The last is the long-running program.
+    """Run the commands one after another in a detached process, stopping at the first failure.
 
-    Does nothing if the commands of an earlier call are still running.
+    The last command is the long-running program. Does nothing if the commands of an earlier call are still running.
     """
     if is_running(output):
         return

@@ -6,9 +6,10 @@ import socket
 
 
 def machine_name() -> str:
-    """Return the canonical host name, as Kafka advertises it, but never a name of the loopback interface.
+    """Return the canonical host name, which Kafka would advertise, unless it is a name of the loopback interface.
 
-    If /etc/hosts maps the host name to 127.0.0.1, the canonical name is localhost, which is useless to other machines.
+    For example, if /etc/hosts maps the host name to 127.0.0.1, the canonical name is localhost. That is useless to
+    other machines, so the plain host name is returned instead.
     """
     name = socket.getfqdn()
     is_useless = name.startswith(("localhost", "ip6-")) or name.endswith(".arpa")

@@ -37,7 +37,7 @@ write_at = os.pwrite
 truncate_file = os.ftruncate
 
 _HANG_UP: Final = () if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN else (signal.SIGHUP,)
-"""SIGHUP, unless it is ignored, as under `nohup`."""
+"""A tuple with SIGHUP, to add to the stop signals. It is empty if SIGHUP is ignored, as under `nohup`."""
 STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, *_HANG_UP)
 
 
@@ -109,11 +109,13 @@ def is_locked(fd: int) -> bool:
 
 
 def _set_lock(fd: int, *, is_locked: bool) -> None:
-    """Take or release a lock that belongs to the open file and conflicts with the JVM's POSIX lock.
+    """Take or release a file lock that conflicts with the POSIX lock that Kafka's JVM takes.
 
-    A POSIX lock is only the fallback, because the process loses it when it closes any descriptor of the file, for
-    example when a test copies its data directory. On macOS and the BSDs, `flock` conflicts with POSIX locks. On Linux
-    it does not, so an OFD lock is used.
+    The lock should belong to the open file, not to the process. On macOS and the BSDs this is `flock`, which conflicts
+    with POSIX locks there. On Linux `flock` does not conflict with them, so an OFD lock is used.
+
+    A plain POSIX lock is only the fallback, because the process loses it when it closes any descriptor of the file, for
+    example when a test copies its data directory.
     """
     how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
     if sys.platform == "linux":

@@ -1,7 +1,7 @@
 """Signals, child processes and the pipe to the parent process.
 
-The pipe closes when the parent exits, even if it is killed. Reading the pipe also detects a parent that exited before
-klamm began to watch.
+A child notices that its parent has exited by reading EOF from the pipe. This works even if the parent was killed, or
+exited before the child began to watch the pipe.
 """
 
 from __future__ import annotations
@@ -96,7 +96,9 @@ def watch_parent(
 
 
 def take_standard_output() -> TextIO:
-    """Return a private copy of stdout, and redirect everything that other code prints to stderr."""
+    """Return a private copy of stdout, and point the original stdout at stderr, so that other code cannot write to the
+    copy.
+    """
     own = os.dup(1)
     os.dup2(2, 1)
     return open(own, "w", encoding="utf-8")
@@ -108,9 +110,11 @@ def take_standard_output() -> TextIO:
 class ChildProcess:
     """A child Python process that exchanges lines over stdin and stdout. The constructor raises OSError.
 
-    `on_message` and finally `on_exit` are called on the running event loop. `on_output` receives the stderr lines, on
-    another thread. The pipes are read by threads because asyncio subprocesses take over SIGCHLD, which belongs to the
-    user in a test process.
+    `on_message` receives each stdout line, and `on_exit` is called last. Both are called on the running event loop.
+    `on_output` receives the stderr lines, on another thread.
+
+    The pipes are read by threads instead of an asyncio subprocess, because asyncio would take over SIGCHLD, and in a
+    test process that signal belongs to the user's code.
     """
 
     def __init__(
@@ -167,7 +171,10 @@ class ChildProcess:
 
 
 def spawn_server(command: Sequence[str], directory: os.PathLike[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
-    """Start a program whose `terminate` asks it to shut down cleanly. Its output goes to `log`. Raises OSError."""
+    """Start a program in such a way that `Popen.terminate` asks it to shut down cleanly, even on Windows.
+
+    Its output goes to `log`. Raises OSError.
+    """
     popen: Callable[..., subprocess.Popen[bytes]] = subprocess.Popen
     if sys.platform == "win32":
         from klamm.system.windows_console import ConsoleProcess

@@ -1,8 +1,10 @@
-"""The real system clocks, even while a test in this process has frozen or mocked Python's.
+"""The real system clocks, even while a test in this process has frozen or mocked Python's `time` module.
 
 freezegun and mocks replace the functions of the `time` module, and freezegun also replaces every module's references to
-them. The functions here come from a second instance of that module, so klamm can even be imported while time is frozen.
-This module can replace `time` as the clock of a blocking client.
+them. The functions here come from a second instance of the `time` module, so klamm can even be imported while time is
+frozen.
+
+This module can be passed as the `clock` of a blocking client, in place of `time`.
 """
 
 from __future__ import annotations
@@ -21,11 +23,18 @@ assert _time is not None
 BuiltinImporter.exec_module(_time)
 
 monotonic: Callable[[], float] = _time.perf_counter
-"""Monotonic seconds. `time.monotonic` has 16 ms steps on Windows before Python 3.13, and time-machine 2 patches it."""
+"""A function that returns monotonic seconds.
+
+It is not `time.monotonic`, because that has 16 ms steps on Windows before Python 3.13, and the library time-machine 2
+patches it.
+"""
 RESOLUTION_S: Final[float] = _time.get_clock_info("perf_counter").resolution
 sleep: Callable[[float], None] = _time.sleep
 time_ns: Callable[[], int] = _time.time_ns
-"""The wall time. Call it as `real_time.time_ns()`, because `bypass_python` rebinds it."""
+"""A function that returns the wall time in nanoseconds.
+
+Always call it as `real_time.time_ns()` instead of importing the name, because `bypass_python` replaces it.
+"""
 
 
 def bypass_python() -> None:

@@ -1,4 +1,6 @@
-"""Supports nodes that run inside a test's process: the descriptor limit, SIGPIPE, and children that the test forks.
+"""Supports nodes that run inside a test's process.
+
+It handles the descriptor limit, SIGPIPE, and children that the test forks.
 
 A forked child inherits every socket, and keeps it open after the node has closed it. A client would then not see its
 connection close, and a port would stay in use. So the child drops klamm's sockets before the fork returns.
@@ -38,7 +40,9 @@ class _Sharing:
         self.sockets: dict[int, _Socket] = {}
         """klamm's sockets by descriptor. A closed socket stays until its descriptor is reused."""
         self.forks: dict[int, tuple[socket.socket, socket.socket]] = {}
-        """For each thread that is forking, a socket pair between parent and child."""
+        """Maps the id of each thread that is forking to a socket pair, on which the parent waits until the child has
+        dropped the sockets.
+        """
         self.watches_forks = self.has_used_files = False
 
 
@@ -49,8 +53,9 @@ _STATE: Final = _Sharing()
 def sharing_process(*, uses_files: bool) -> Iterator[None]:
     """Prepare the process for a cluster that runs on the calling thread.
 
-    The descriptor limit is raised until the last cluster has ended. SIGPIPE is blocked for the thread, because the
-    program may have restored its default action, and event loops write to sockets without MSG_NOSIGNAL.
+    The descriptor limit is raised until the last cluster has ended. SIGPIPE is blocked for the thread, because a write
+    to a closed socket could otherwise kill the process: the program may have restored the signal's default action, and
+    event loops write without MSG_NOSIGNAL.
     """
     with _STATE.lock:
         if sys.platform != "win32" and not _STATE.watches_forks:
@@ -103,7 +108,8 @@ def _await_child() -> None:
 def _drop_sockets() -> None:
     """Drop klamm's sockets in a forked child.
 
-    Each descriptor is replaced instead of closed, because its socket object will close it later.
+    Each descriptor is replaced by an unconnected socket instead of being closed, because the Python socket object that
+    owns it will close it later.
     """
     _STATE.lock = threading.Lock()  # another thread may have held it
     inherited = [number for number, own in _STATE.sockets.items() if own.fileno() == number]

@@ -1,7 +1,7 @@
 """A TCP connection with flow control, for the server's connections and the proxy.
 
-Reading can be paused for several reasons, one bit each, and resumes when none is left. Small chunks are joined before
-they are written.
+Reading can be paused for several reasons at once. Each reason is a bit flag, and reading resumes when no flag is left.
+Small chunks are joined before they are written.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ _JOIN_BELOW_BYTES: Final = 65536
 _CHUNKS_MAX: Final = 256
 """The maximum number of chunks to write at once.
 
-A system call accepts 1,024 chunks, and uvloop closes a connection that gets more than 2^20.
+It stays below two limits: one system call accepts 1,024 chunks, and uvloop closes a connection that is given more than
+2^20 chunks.
 """
 _SMALL_CHUNK_BYTES: Final = 4096
 
@@ -33,7 +34,10 @@ class Stream(asyncio.BufferedProtocol):
         self.transport: asyncio.Transport | None = None
         self._reasons = 0
         self.fd = -1
-        """The socket's descriptor if it may be written to directly, bypassing the transport, else -1."""
+        """The socket's file descriptor if code may write to it directly, bypassing the transport.
+
+        Otherwise it is -1.
+        """
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not derive from asyncio's.
@@ -55,13 +59,16 @@ class Stream(asyncio.BufferedProtocol):
         return bool(self._reasons & reason)
 
     def pause(self, reason: int) -> None:
-        """Stop reading until `resume` has been called for every reason."""
+        """Stop reading because of `reason`, a bit flag.
+
+        Reading continues once `resume` has been called for every reason.
+        """
         if not self._reasons and self.transport is not None and not self.transport.is_closing():
             self.transport.pause_reading()
         self._reasons |= reason
 
     def resume(self, reason: int) -> None:
-        """Remove a reason to pause."""
+        """Clear the flag `reason`, and resume reading if there is no other reason to pause."""
         if not self._reasons & reason:
             return
         self._reasons &= ~reason

@@ -1,10 +1,12 @@
 """Listening TCP sockets that stop accepting when file descriptors run low, leaving clients in the backlog.
 
-A new descriptor gets the lowest free number, so an accepted connection's number shows how many are in use. The last
-ones are reserved for files, because a node that cannot open a file loses a log directory. On Windows, sockets are not
-file descriptors and the event loop cannot watch them, so a task awaits each connection instead.
+A new descriptor gets the lowest free number, so an accepted connection's number shows how many descriptors are in use.
+The last descriptors are reserved for files, because a node that cannot open a file loses a log directory.
 
-A listener on 127.0.0.1 also accepts on ::1, which is the first address of `localhost` on macOS and Windows.
+On Windows, sockets are not file descriptors and the event loop cannot watch them, so a task awaits each new connection
+instead.
+
+A listener on 127.0.0.1 also accepts on ::1, because that is the first address of `localhost` on macOS and Windows.
 """
 
 from __future__ import annotations
@@ -64,26 +66,33 @@ def descriptors_for_clients() -> int:
 
 
 def not_a_host(host: str) -> OSError:
-    """Build the error for an invalid host name. Python raises UnicodeError for labels of 0 or over 63 characters."""
+    """Build the OSError for an invalid host name.
+
+    It replaces the UnicodeError that Python raises if a label of the name is empty or has more than 63 characters.
+    """
     return OSError(errno.EADDRNOTAVAIL, f"{host!r} is not a valid host name")
 
 
 class ExactHost(str):
-    """A host for which `bind` does not also bind ::1, because another listener uses that address."""
+    """A loopback host that `bind` binds exactly as given.
+
+    `bind` does not add ::1 for it, because another listener uses ::1.
+    """
 
 
 def seen_from(listening_host: str, address: str) -> str:
     """Return a connection's address, mapping ::1 to 127.0.0.1 if the listener was configured for 127.0.0.1.
 
-    This makes ACLs and quotas for 127.0.0.1 apply to a client of `localhost`, whichever address its resolver prefers.
+    This makes ACLs and quotas for 127.0.0.1 apply to every client that connects to `localhost`, whichever of the two
+    addresses the client's resolver prefers.
     """
     return _IPV4_LOOPBACK if address == _IPV6_LOOPBACK and listening_host == _IPV4_LOOPBACK else address
 
 
 async def bind(host: str, port: int, *, is_shared: bool = False) -> list[socket.socket]:
-    """Bind one socket to each address of `host`, all with the same port, even if `port` is 0. Raises OSError.
+    """Bind one socket to each address of `host`. All sockets get the same port, even if `port` is 0. Raises OSError.
 
-    Sockets with `is_shared` can bind the same port.
+    If `is_shared` is set, other sockets that are shared too can bind the same port.
     """
     if host in LOOPBACK_HOSTS and not isinstance(host, ExactHost):
         return bind_loopback(port, is_shared=is_shared, on_in_use=_warn_of_other_program)
@@ -178,7 +187,8 @@ def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
 class _Handshake:
     """Wraps one connection's TLS context in order to send the alert that tells a client why its handshake failed.
 
-    asyncio and uvloop close the socket when a handshake fails, and drop what OpenSSL has written.
+    This is needed because asyncio and uvloop close the socket when a handshake fails, and drop the alert that OpenSSL
+    has written.
     """
 
     def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
@@ -189,7 +199,8 @@ class _Handshake:
     def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
         """Pretend to be an SSLContext, for uvloop's type check.
 
-        A real subclass of SSLContext would create an OpenSSL context for each connection.
+        This class is not a real subclass of SSLContext, because that would create an OpenSSL context for each
+        connection.
         """
         return ssl.SSLContext
 

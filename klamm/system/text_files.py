@@ -1,6 +1,7 @@
 """Decodes hand-written text files, such as configs and fault rules.
 
-Editors save UTF-8 with or without a byte-order mark, or UTF-16. The mark determines the encoding.
+Editors save such files as UTF-8, with or without a byte-order mark, or as UTF-16. If a file has a byte-order mark, that
+determines the encoding.
 """
 
 from __future__ import annotations
@@ -48,7 +49,10 @@ def decode_text(data: bytes, name: str = "the file") -> str:
 
 
 def decode_leniently(data: bytes) -> str:
-    """Decode a file, treating invalid UTF-8 bytes as Latin-1, as in a comment saved by another editor."""
+    """Decode a file without failing. Bytes that are invalid UTF-8 are read as Latin-1.
+
+    Such bytes occur, for example, in a comment that was saved by an editor with another encoding.
+    """
     encoding = encoding_of(data)
     if not encoding.startswith("utf-8"):
         return data.decode(encoding, "replace")

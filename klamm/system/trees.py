@@ -1,7 +1,7 @@
-"""Wraps the parts of `shutil` that klamm uses. Import this module lazily, as `shutil` loads three compression
-libraries.
+"""Wraps the parts of `shutil` that klamm uses.
 
-Do not import `shutil` inside a function: under pyfakefs that gives the fake one (`klamm/testing/fake_files.py`).
+Import this module lazily, because `shutil` loads three compression libraries. Do not import `shutil` itself inside a
+function instead, because under pyfakefs that import returns the fake module (see `klamm/testing/fake_files.py`).
 """
 
 import shutil

@@ -1,6 +1,7 @@
 """Implements the interface in `calls.py` for Windows.
 
-Python's own functions open files so that they cannot be renamed or removed, and there is no pread or pwrite.
+Python's own functions are not enough there: a file that they open cannot be renamed or removed, and there is no pread
+or pwrite.
 """
 
 from __future__ import annotations
@@ -83,9 +84,12 @@ Windows allows 259 characters, but a directory's path must leave room for a shor
 """
 _DEVICE_NAME: Final = re.compile(r"\\(con|prn|aux|nul|com\d|lpt\d)(\.|\\|$)", re.IGNORECASE)
 _DESCRIPTORS_MAX: Final = 8192
-"""The C runtime's descriptor limit. Sockets do not count."""
+"""The limit on file descriptors in Windows' C runtime. Sockets do not count towards it."""
 _CURSOR_LOCKS: Final = tuple(threading.Lock() for _ in range(64))
-"""Locks that make seek plus read or write atomic, because threads share a file's position."""
+"""The locks that make a seek and the following read or write atomic.
+
+They are needed because threads share a file's position.
+"""
 
 STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, signal.SIGBREAK)
 
@@ -141,7 +145,10 @@ def write_at(fd: int, data: bytes | bytearray | memoryview, position: int) -> in
 
 
 def truncate_file(fd: int, size: int) -> None:
-    """Set a file's size. `os.ftruncate` would move the file position, and extend the file by writing zeros."""
+    """Set a file's size.
+
+    `os.ftruncate` is not used, because it would move the file position, and would extend the file by writing zeros.
+    """
     end = ctypes.c_int64(size)
     if not _set_file_information(msvcrt.get_osfhandle(fd), _FILE_END_OF_FILE_INFO, ctypes.byref(end), 8):
         raise _last_error()
@@ -155,7 +162,7 @@ def map_file(fd: int, size: int) -> mmap.mmap:
 
 
 def protect_file(path: str) -> None:
-    """Do nothing, because other programs could not remove a directory that has a read-only file."""
+    """Do nothing. If the file were made read-only, other programs could not remove its directory on Windows."""
 
 
 def sync_file(fd: int) -> None:
@@ -163,7 +170,10 @@ def sync_file(fd: int) -> None:
 
 
 def sync_directory(path: str) -> None:
-    """Do nothing, as Kafka does. A directory cannot be opened, and NTFS journals its entries."""
+    """Do nothing, like Kafka on Windows.
+
+    A directory cannot be opened there, and NTFS journals directory entries anyway.
+    """
 
 
 def lock_file(fd: int) -> bool:
@@ -199,9 +209,10 @@ class _Overlapped(ctypes.Structure):
 
 
 def _locked_byte() -> _Overlapped:
-    """Return the position of the lock byte, far beyond the file's end because locked bytes cannot be read.
+    """Return the position of the byte that klamm locks in a lock file.
 
-    Java locks all offsets, so its lock conflicts with this one.
+    It is far beyond the file's end, because locked bytes cannot be read on Windows. The lock still conflicts with
+    Kafka's, because Java locks all offsets.
     """
     return _Overlapped(offset=1 << 40)
 
@@ -233,9 +244,10 @@ def machine_memory() -> int:
 
 
 def prepare_binding(unbound: socket.socket, is_shared: bool) -> None:
-    """Choose shared or exclusive binding. On Windows, SO_REUSEADDR allows binding a port that is in use.
+    """Make the socket bind its port either shared or exclusively.
 
-    Closing connections never block a port here.
+    SO_REUSEADDR is set only for shared binding, because on Windows it allows binding a port that is in use. Otherwise
+    it is not needed, because closing connections never block a port on Windows.
     """
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR if is_shared else socket.SO_EXCLUSIVEADDRUSE, 1)
 
@@ -267,7 +279,10 @@ def on_break_key(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]
 
 def _on_console_events(loop: asyncio.AbstractEventLoop, callbacks: Mapping[int, Callable[[], object]]) -> None:
     def handle(event: int) -> bool:
-        """Handle a console event, on a new thread. Returning False passes it on to earlier handlers."""
+        """Handle a console event such as Ctrl-C. Windows calls this on a new thread.
+
+        Returning False passes the event on to the handlers that were registered earlier.
+        """
         if event not in callbacks or loop.is_closed():
             return False
         loop.call_soon_threadsafe(callbacks[event])
@@ -323,7 +338,8 @@ def resume(child: subprocess.Popen[bytes]) -> None:
 def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
     """Watch a pipe by polling it.
 
-    A blocking read would stall all other calls on the pipe, even those that load a library.
+    Polling is needed because a blocking read would stall every other call that touches the pipe, which even loading a
+    library does.
     """
     while _is_readable(fd):
         if ctypes.get_last_error() in _CANNOT_PEEK:
@@ -343,7 +359,7 @@ def _copy_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[byte
 
 
 def _read_pipe(fd: int) -> bytes:
-    """Read from a pipe with ReadFile. `os.read` would hold a C runtime lock while it waits."""
+    """Read from a pipe with ReadFile. `os.read` is not used, because it would hold a C runtime lock while it waits."""
     buffer, size = ctypes.create_string_buffer(65536), _DWORD()
     _read_file(msvcrt.get_osfhandle(fd), buffer, len(buffer), ctypes.byref(size), None)
     return buffer.raw[: size.value]

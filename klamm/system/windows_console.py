@@ -1,4 +1,4 @@
-"""Stops a child on Windows with Ctrl-C, because `Popen.terminate` is a kill there.
+"""Stops a child process on Windows with Ctrl-C, because `Popen.terminate` kills the process there.
 
 A JVM runs its shutdown hooks for Ctrl-C, but not for Ctrl-Break. Ctrl-C reaches all processes of a console, so the
 child gets a console of its own, and a short-lived process attaches to that console to send the event.

@@ -21,18 +21,19 @@ __all__ = [
     "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError", "DecodedRecord", "Fault", "Record",
 ]  # fmt: skip
 _ELSEWHERE = {"Record": "klamm.control.results", "DecodedRecord": "klamm.schemas.record_json"}
-"""The modules of the public names that `cluster.py` does not import."""
+"""Maps each public name that cannot be imported from `cluster.py` to the module that defines it."""
 
 prefers_child = False
-"""The default for clusters without a `process` argument: run in a child process. The pytest plugin sets it."""
+"""Whether a cluster that has no `process` argument runs in a child process. The pytest plugin sets this."""
 engine_choice: dict[str, str] = {}
 """The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`. The pytest plugin sets them."""
 reset_keeps: list[str] = []
 """The default for `reset`'s argument `keep`. The pytest plugin sets it."""
 watchers: list[Any] = []
-"""The listeners that each cluster notifies by calling their methods `started`, `stopping`, `added` and `lacks`.
+"""The objects that observe all clusters. The pytest plugin registers one.
 
-The pytest plugin registers such a listener.
+A cluster calls their methods `started` and `stopping`, `added` for a new fault rule, and `lacks` if Kafka lacks a
+feature that the test needs.
 """
 
 if TYPE_CHECKING:

@@ -14,10 +14,10 @@ METHODS: Final = (*CONTROLS, "control", "topics", "leader")
 
 
 class AsyncControls:
-    """The controls of a cluster as coroutines, with the same arguments and results. Also `topics` and `leader`.
+    """The controls of a cluster as coroutines, with the same arguments and results.
 
-    Cancelling the task ends a wait. A control that changes the cluster in several steps, such as `reset`, finishes in
-    the background instead.
+    `topics` and `leader` are available too. If the awaiting task is cancelled, a `wait` ends. A control that changes
+    the cluster in several steps, such as `reset`, is not interrupted, but finishes in the background.
     """
 
     def __init__(self, cluster: Any) -> None:
@@ -27,7 +27,10 @@ class AsyncControls:
 
 
 class _AddFault:
-    """`aio.fault` returns a `PendingFault`, but `inspect` and `mock` see a coroutine function."""
+    """Implements `aio.fault`.
+
+    Calling it returns a `PendingFault`, but to `inspect` and `mock` it looks like a coroutine function.
+    """
 
     def __init__(self, add_rule: Any) -> None:
         update_wrapper(self, add_rule)

@@ -41,12 +41,17 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _SETTLE_PARTITION_S: Final = 0.05
-"""The extra time allowed for each partition that a broker has to create, for busy machines."""
+"""The time that `create_topic` adds to its default timeout for each partition, because a busy machine creates them
+slowly.
+"""
 _POLL_S: Final = 0.002
 _REQUEST_MIN_S: Final = 0.5
 """The minimum timeout of a request, so that a healthy broker can respond even if the caller's timeout is 0."""
 _CLIENT_ID: Final = "klamm-node-test"
-"""The client id of `Cluster`'s own requests. It marks a request as a node's own, so no fault rule applies."""
+"""The client id of the requests that `Cluster` itself sends.
+
+The broker treats requests with this id as its own, and so applies no fault rules to them.
+"""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """The minimum limit on open files for running a cluster in the test's process.
 
@@ -55,9 +60,10 @@ With a lower limit, the cluster runs in a child process, so that it cannot use u
 
 
 class overridable(Generic[R]):
-    """Like a read-only property, but an instance can set an attribute of that name.
+    """A decorator like `property`, except that an instance can override the value by setting an attribute of that name.
 
-    Subclasses and fixtures set attributes such as `engine` and `registry_url` for their own use.
+    This is needed because users' subclasses and fixtures set attributes such as `engine` and `registry_url` for their
+    own purposes.
     """
 
     def __init__(self, getter: Callable[[Any], R]) -> None:
@@ -288,7 +294,7 @@ class Cluster(Controls[Fault]):
     def _needs_child_process(self) -> bool:
         """Return whether the cluster must run in a child process.
 
-        Raises ClusterError if `process=False` forbids that.
+        Raises ClusterError if it must, but the user has passed `process=False`.
         """
         if self._kafka is not None:  # the child stops Kafka even if this process is killed
             return True
@@ -343,27 +349,33 @@ class Cluster(Controls[Fault]):
 
     @overridable
     def registry_url(self) -> str:
-        """The URL of the Schema Registry on the first running broker. Raises ClusterError without `registry=True`."""
+        """The URL of the Schema Registry on the first running broker.
+
+        Raises ClusterError unless `registry` was enabled.
+        """
         return self._url("registry")
 
     @overridable
     def rest_url(self) -> str:
-        """The URL of the REST API on the first running broker. Raises ClusterError without `rest=True`."""
+        """The URL of the REST API on the first running broker. Raises ClusterError unless `rest` was enabled."""
         return self._url("rest")
 
     @overridable
     def metrics_url(self) -> str:
-        """The URL of the first running broker's Prometheus metrics. Raises ClusterError without `metrics=True`."""
+        """The URL of the first running broker's Prometheus metrics.
+
+        Raises ClusterError unless `metrics` was enabled.
+        """
         return self._url("metrics")
 
     @overridable
     def console_url(self) -> str:
-        """The URL of the web console on the first running broker. Raises ClusterError without `console=True`."""
+        """The URL of the web console on the first running broker. Raises ClusterError unless `console` was enabled."""
         return self._url("console")
 
     @overridable
     def control_url(self) -> str:
-        """The URL of the control port, for other processes. Raises ClusterError without `control=True`."""
+        """The URL of the control port, for other processes. Raises ClusterError unless `control` was enabled."""
         if not (url := self._running().control_url):
             raise ClusterError("the control port is off: use Cluster(control=True)")
         return url
@@ -495,7 +507,10 @@ class Cluster(Controls[Fault]):
         self._create_topic(topic or name or "", {**given, "config": setting_texts(config or {})})
 
     def _create_topic(self, name: str, given: Mapping[str, Any]) -> None:
-        """Create a topic with a CreateTopics request, which also works in a forked child and raises Kafka's errors."""
+        """Create a topic by sending a CreateTopics request.
+
+        A request is used instead of the control, because it also works in a forked child, and raises Kafka's errors.
+        """
         from klamm.client import offsets, topics
 
         def is_applied(client: Client, node_id: int) -> bool:
@@ -621,10 +636,11 @@ _RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
 
 
 def _before_fork() -> None:
-    """Prepare the clusters of this process for a `reset()` in a forked child.
+    """Prepare the clusters of this process, so that a forked child can call `reset()` on them.
 
     This hook must run before the fork hook of `concurrent.futures.thread`, which takes a lock that a cluster's event
-    loop may need. It does, because that module is imported first and these hooks run in reverse order.
+    loop may need. That order is guaranteed, because that module is imported first, and before-fork hooks run in reverse
+    order of registration.
     """
     if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
         return
@@ -645,7 +661,10 @@ def _number(value: Any) -> Any:
 
 
 def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:
-    """Return the Kafka that these arguments and pytest's options select, or None for klamm. Raises ValueError."""
+    """Return the Kafka release and provider that these arguments and pytest's options select. Raises ValueError.
+
+    Returns None if the engine is klamm.
+    """
     given = {"engine": engine, "provider": provider, "kafka_home": home}
     given = {name: value for name, value in given.items() if value is not None}
     if given in ({}, {"engine": "klamm"}) and (given or not testing.engine_choice):

@@ -1,9 +1,10 @@
 """Runs a whole cluster in one child process: `ClusterProcess` is the parent's side, and `main` is the child's.
 
-This is for tests whose process cannot host a cluster, for example under gevent. The child has the `ClusterThread`, with
-its ports, temporary directories and in-memory data, so the parent needs no thread and no event loop. Each line on the
-pipes is a numbered call or its result. The child stops when its input closes, so it exits with its parent. It logs to
-the parent's standard error.
+This is for tests whose process cannot host a cluster, for example under gevent. The child owns the `ClusterThread`,
+with its ports, temporary directories and in-memory data, so the parent needs no thread and no event loop.
+
+Each line on the pipes is a numbered call or its result. The child stops when its input closes, so it exits with its
+parent. It logs to the parent's standard error.
 """
 
 from __future__ import annotations
@@ -31,9 +32,15 @@ if TYPE_CHECKING:
     from klamm.presets.preset import Preset
 
 _ARGUMENTS: Final = ("-P", "-m", "klamm.testing.cluster_process")
-"""The interpreter's arguments. -P keeps modules in the user's working directory from shadowing Python's own."""
+"""The Python command-line arguments that start the child process.
+
+-P keeps modules in the user's working directory from shadowing Python's own.
+"""
 _MARK: Final = b"klamm "
-"""The prefix of protocol lines. Other lines are ignored, such as the output of a sitecustomize.py."""
+"""The prefix of each message line between parent and child.
+
+Lines without it are ignored, because other code, such as a sitecustomize.py, may print to the same pipe.
+"""
 _POLL_S: Final = 0.005
 
 
@@ -68,7 +75,11 @@ class ClusterProcess:
             self._close()
 
     def nodes(self) -> dict[int, NodeStatus]:
-        """Return the status of each node. A forked child must not use the pipes, so it gets the status at the fork."""
+        """Return the status of each node.
+
+        A process that the test has forked must not use the pipes, so there this returns the status from the time of the
+        fork.
+        """
         if os.getpid() == self._parent:
             try:
                 self._nodes = self._call("nodes")
@@ -96,9 +107,9 @@ class ClusterProcess:
         self.nodes()  # refreshes the status that a forked child inherits
 
     def _call(self, method: str, *arguments: object) -> Any:
-        """Call a method of the child's `ClusterThread`.
+        """Call a method of the child's `ClusterThread`, and return its result.
 
-        Raises its exception, or ClusterError if the child has exited.
+        Raises the method's exception, or ClusterError if the child has exited.
         """
         with self._writing:
             number = next(self._numbers)
@@ -131,7 +142,11 @@ class ClusterProcess:
         self._results[number] = result
 
     def _close(self) -> None:
-        """Stop the child. Closing its input is not enough, because a forked process may still have the pipe open."""
+        """Tell the child to stop, by sending it a message.
+
+        Closing the child's input would not be enough, because a process that the test has forked may still have the
+        pipe open.
+        """
         import subprocess
 
         _write(self._calls, None)

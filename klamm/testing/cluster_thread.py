@@ -109,7 +109,7 @@ class ClusterThread:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
 
     def ready(self) -> dict[str, Any]:
-        """Return the content of a ready file."""
+        """Return the cluster's addresses and nodes, in the JSON format of `klamm start --ready-file`."""
         return self._runner.ready()
 
     def open_private_port(self, timeout_s: float = -1) -> str:

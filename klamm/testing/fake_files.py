@@ -1,9 +1,11 @@
 """Keeps klamm on the real file system while pyfakefs replaces it for a test.
 
 A module that is first imported during such a test keeps the fake `os`. pyfakefs also unloads that module afterwards, so
-its classes would exist twice. A running broker imports many modules lazily, so all of klamm is imported once
-beforehand. This happens only if a test really uses pyfakefs. It is not enough that pyfakefs is imported, because pytest
-always imports it if it is installed.
+its classes would exist twice. A running broker imports many modules lazily, so to avoid both problems, all of klamm is
+imported before pyfakefs is activated.
+
+This happens only if a test really activates pyfakefs. Merely importing pyfakefs does not trigger it, because pytest
+always imports pyfakefs if it is installed.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ def paused() -> Iterator[None]:
 
 
 def prepare() -> None:
-    """Protect klamm from pyfakefs if that has been imported. Call it before importing anything for a cluster."""
+    """Protect klamm from pyfakefs, if pyfakefs has been imported. Call this before importing anything for a cluster."""
     if (patcher_class := _patcher_class()) is not None:
         _exempt_before_use(patcher_class)
         if is_in_use():

@@ -1,7 +1,8 @@
 """Lets a forked child reset its parent's cluster.
 
-The child has neither the cluster's thread nor its pipes. So before the first fork, each running cluster opens a control
-port on loopback with a secret in its URL, and the child inherits that URL.
+The child cannot reach the cluster directly, because it has neither the cluster's thread nor its pipes. So before the
+first fork, each running cluster opens a control port on loopback with a secret in its URL, and the child inherits that
+URL.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 _OPEN_S: Final = 5.0
 _RESPONSE_S: Final = 30.0
-"""How much longer than the control's own timeout the child waits for the response."""
+"""The extra time for which a forked child waits for the HTTP response, in addition to the control's own timeout."""
 _urls: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", str]()
 
 

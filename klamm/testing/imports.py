@@ -1,4 +1,4 @@
-"""Calls back when a library is imported, even if the test imports it while the cluster is running."""
+"""Runs a callback when a library is imported, even if the test imports the library while the cluster is running."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Keeps the log records of an in-process cluster away from the root logger, as if it ran in another process.
+"""Keeps the log records of an in-process cluster away from the root logger, as if the cluster ran in another process.
 
-A test's `caplog` or `assertNoLogs` then sees only its application. To get the records anyway, set a level on the logger
-`klamm` or on one below it. Startup warnings always get through, because they are about the test's own arguments.
+A test's `caplog` or `assertNoLogs` then sees only the records of the application under test. To get klamm's records
+anyway, set a level on the logger `klamm` or on one below it. Startup warnings always reach the root logger, because
+they are about the test's own arguments.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _started: Final[dict[threading.Thread, threading.Event]] = {}
 
 
 def _divert_asyncio(record: logging.LogRecord) -> bool:
-    """Treat what asyncio logs about a cluster's event loop as a record of klamm."""
+    """Redirect asyncio's log records from a cluster's event loop to the logger `klamm.asyncio`."""
     if record.threadName != THREAD_NAME:
         return True
     record.name = "klamm.asyncio"

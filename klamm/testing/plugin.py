@@ -33,9 +33,10 @@ _USE_OWN: Final = "use the fixture klamm_cluster"
 
 
 class _InstalledModules:
-    """An import finder that loads klamm's modules before pytest's assertion rewriting can.
+    """An import finder that loads klamm's modules before pytest's assertion rewriting hook sees them.
 
-    pytest rewrites the whole package of a plugin, so it would recompile the server instead of loading its bytecode.
+    pytest rewrites the whole package of a plugin, so without this finder it would recompile the server instead of
+    loading its bytecode.
     """
 
     @staticmethod
@@ -46,7 +47,10 @@ class _InstalledModules:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
-    """Install the finder in the earliest hook, because a conftest.py may import klamm."""
+    """Install the `_InstalledModules` finder.
+
+    This is done in pytest's earliest hook, because a conftest.py may import klamm.
+    """
     finder = _InstalledModules()
     sys.meta_path.insert(0, finder)
 
@@ -69,7 +73,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
-    """Return the engine arguments from the command line and the ini file; empty for klamm. Raises UsageError."""
+    """Return the engine arguments from the command line and the ini file. Raises UsageError.
+
+    The result is empty if the engine is klamm.
+    """
     from_ini = {name: value for name in _ENGINE_OPTIONS if (value := config.getini(f"klamm_{name}"))}
     from_options = {name: value for name in _ENGINE_OPTIONS if (value := config.getoption(f"klamm_{name}")) is not None}
     if not from_ini and from_options in ({}, {"engine": "klamm"}):
@@ -87,7 +94,10 @@ def _engine_choice(config: pytest.Config) -> dict[str, str]:
 
 
 def _reset_keeps(config: pytest.Config) -> list[str]:
-    """Read what `reset()` keeps by default. Raises UsageError."""
+    """Return the default for the `keep` argument of `reset()`, from the command line or the ini file.
+
+    Raises UsageError.
+    """
     given = config.getoption("--klamm-reset-keep")
     names = (" ".join(config.getini("klamm_reset_keep")) if given is None else given).replace(",", " ").lower().split()
     if not names:
@@ -212,27 +222,31 @@ class _Watcher:
     def __init__(self, plugins: pytest.PytestPluginManager) -> None:
         self._plugins, self._sections = plugins, _Sections(self)
         self._running: dict[Cluster, int] = {}
-        """The running clusters. Each maps to the current test's start time in ms, or to 0 if the cluster started during
-        the test.
+        """Maps each running cluster to the time in ms from which a failure report lists its entries.
+
+        That is the start of the current test, or 0 if the cluster started during the test.
         """
         self._reports: list[str] = []
         """The reports of the clusters that the current test has stopped."""
         self._faults: list[Fault] = []
-        """The rules of the current test that have not been checked yet."""
+        """The fault rules of the current test for which it has not been checked yet whether they were applied."""
         self._added: list[Fault] = []
-        """The rules to remove after the current test."""
+        """The fault rules to remove after the current test."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
-        """The number of fixtures with a wider scope than one test that are being set up.
+        """The number of class, module or session fixtures that are being set up at the moment.
 
-        Their fault rules belong to no single test.
+        Fault rules that such a fixture adds do not belong to the current test.
         """
         self._has_tests = False
         self.skip_reason = ""
         """The reason why the current test was skipped: it needs something that Apache Kafka does not support."""
 
     def lacks(self, reason: str) -> None:
-        """Skip the current test because Kafka lacks a feature. Before collection there is nothing to skip."""
+        """Skip the current test because Kafka lacks a feature.
+
+        This does nothing before pytest has collected the tests.
+        """
         __tracebackhide__ = True
         if self._has_tests:
             self.skip_reason = reason
@@ -252,7 +266,10 @@ class _Watcher:
             self._added.append(fault)
 
     def stopping(self, cluster: Cluster) -> None:
-        """Save the report and check the rules of a cluster that is stopping, because the test can still fail."""
+        """Save the report of a cluster that is stopping, and check whether its fault rules were applied.
+
+        This must happen now, because the test can still fail after the cluster is gone.
+        """
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
@@ -273,7 +290,7 @@ class _Watcher:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """Remove the rules of a failed or skipped test, so that they cannot affect the next one."""
+        """Remove the fault rules of a failed or skipped test, so that they cannot affect the next test."""
         yield
         while self._added:
             _clear(self._added.pop())
@@ -294,7 +311,10 @@ class _Watcher:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """Fail a test whose fault rules or marker had no effect. This hook runs only if the test itself has passed."""
+        """Fail a test whose fault rules or `klamm` marker had no effect.
+
+        This hook runs only if the test itself has passed.
+        """
         self._check(list(self._faults))
         if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
@@ -303,14 +323,15 @@ class _Watcher:
         self._added = []  # a test that has passed may leave a rule for later tests
 
     def reports(self) -> str:
-        """Return what the clusters have seen during the current test."""
+        """Return the text of each cluster's `report` for the current test."""
         return "\n\n".join(filter(None, [*self._reports, *map(self._report, list(self._running))]))
 
 
 class _Sections:
-    """Adds klamm's section to a failed test's report.
+    """A pytest hook that adds klamm's section to a failed test's report.
 
-    pytest calls this hook three times per test, so it is registered only when the first cluster starts.
+    It is a separate plugin object that is registered only when the first cluster starts, because pytest calls the hook
+    three times per test.
     """
 
     def __init__(self, watcher: _Watcher) -> None:

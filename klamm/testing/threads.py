@@ -23,7 +23,10 @@ class Cancellation:
         self._is_cancelled = False
 
     def run(self, function: Callable[[], R]) -> R:
-        """Call `function`. The callbacks that it passes to `on_cancel` are added to this object."""
+        """Call `function`, and return its result.
+
+        Any callback that it registers with `on_cancel` is added to this object.
+        """
         token = _CURRENT.set(self)
         try:
             return function()
@@ -50,7 +53,10 @@ _CURRENT: Final = ContextVar[Cancellation | None]("klamm_cancellation", default=
 
 
 def on_cancel(callback: Callable[[], object]) -> None:
-    """Call `callback` if the task that awaits the current call is cancelled. Outside `in_background`, do nothing."""
+    """Register `callback` to be called if the task that awaits the current `in_background` call is cancelled.
+
+    Outside such a call, this does nothing.
+    """
     if (cancellation := _CURRENT.get()) is not None:
         cancellation.add(callback)
 

@@ -175,7 +175,10 @@ def _listed(title: str, sentences: Sequence[str]) -> Iterator[str]:
 
 
 def _agrees(question: str) -> bool:
-    """Ask a yes/no question on the terminal. Raises ValueError if stdin is not a terminal."""
+    """Ask a yes/no question on the terminal, and return whether the user agrees.
+
+    Raises ValueError if stdin is not a terminal.
+    """
     if sys.stdin is None or not sys.stdin.isatty():
         raise ValueError("there is no terminal to ask for confirmation: add --yes")
     print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)

@@ -102,7 +102,8 @@ def show(
 def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: Remainder | None) -> str:
     """Describe the partitions and voters that a running hand-over still has to move.
 
-    If no hand-over is running (`left` is None), describe how many partitions and voters each engine's nodes have.
+    If no hand-over is running, `left` is None. The text then says how many partitions and voters are on klamm nodes,
+    and how many are on Kafka nodes.
     """
     from klamm.handover.members import counted, held_by, nodes_text
 

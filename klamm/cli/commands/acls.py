@@ -24,7 +24,7 @@ RESOURCES: Final = {
     "delegation-token": "DELEGATION_TOKEN",
     "user-principal": "USER",
 }
-"""The resource type that each option selects."""
+"""Maps the name of a command-line option, such as `--topic`, to the ACL resource type that it selects."""
 CLUSTER: Final = Acl("CLUSTER", "kafka-cluster", "LITERAL")
 _OPERATIONS: Final = {
     "TOPIC": ("READ", "WRITE", "CREATE", "DESCRIBE", "DELETE", "ALTER", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"),
@@ -94,7 +94,10 @@ def operation_named(word: str) -> str:
 
 
 def resources_of(args: argparse.Namespace, pattern_type: str) -> list[Acl]:
-    """Return the resources that the options select."""
+    """Return the resources that options such as --topic select.
+
+    Each is an `Acl` in which only the resource fields are set.
+    """
     resources = [
         Acl(resource_type, name, pattern_type)
         for option, resource_type in RESOURCES.items()

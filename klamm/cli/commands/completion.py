@@ -89,7 +89,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _table() -> dict[str, list[str]]:
-    """Map each command, and each command plus option, to the words that can follow it."""
+    """Return the completion table.
+
+    It maps a command, or a command followed by an option, to the words that can come next.
+    """
     table = {"klamm": [*main.COMMANDS, *TOOLS, "--help", "--version"]}
     for word, name in ({name: name for name in main.COMMANDS} | main.SINGULAR).items():
         parser = argparse.ArgumentParser()

@@ -72,7 +72,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[Row], int]:
-    """Call `action` for each name, and print any KafkaError. Returns the successful rows and the exit status."""
+    """Call `action` for each name, and print any KafkaError that it raises.
+
+    Returns the results of the calls that succeeded, and the exit status.
+    """
     rows, status = [], 0
     for name in dict.fromkeys(names):
         try:

@@ -127,7 +127,8 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
 def _partition_count(client: Client, name: str) -> int:
     """Return the topic's partition count, auto-creating the topic if it is missing.
 
-    The broker's config is checked first, because with auto-creation disabled the lookup would retry until it times out.
+    For a missing topic, this first checks whether the broker's config allows auto-creation. If it did not, waiting for
+    the topic would retry until the timeout.
     """
     try:
         return len(client.run(find_topic(name)).leaders)

@@ -15,9 +15,9 @@ from klamm.schemas.lookup import Schemas
 _PREFIX: Final = "schema.registry."
 _UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
 _CACHED_S: Final = 1.0
-"""How long schemas are cached.
+"""How long the client caches schemas.
 
-The time is short, because an id can be reused for another schema, or appear in a new context.
+The time is short, because a schema id can later be reused for another schema, or appear in a new registry context.
 """
 
 

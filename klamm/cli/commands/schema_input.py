@@ -26,13 +26,14 @@ _NOT_FOUND: Final = 404
 class SchemaInput:
     """Encodes input lines with the registry's schemas.
 
-    The constructor registers the schema files named in the options, and raises ValueError, OSError or ProtocolError.
+    The constructor registers the schema files that the command-line options name. It raises ValueError, OSError or
+    ProtocolError if that fails.
     """
 
     def __init__(self, url: str, args: argparse.Namespace) -> None:
         self._registry, self._args = RegistryClient(url, args), args
         self._chosen: dict[str, Form | None] = {}
-        """The schemas selected by options, for "key" and "value"."""
+        """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
         """The latest key and value schemas of the topic. They are used if no option selects a schema."""
         for part in PARTS:
@@ -116,7 +117,7 @@ class SchemaInput:
         return run_to_completion(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
 
     def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
-        """Return the request body that registers a schema file, after registering its Protobuf imports.
+        """Return the request body that registers a schema file. If the file has Protobuf imports, register them first.
 
         As in Confluent's serializers, the subject of an imported file is its import path.
         """

@@ -52,7 +52,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 
 def _requested(parser: ToolParser, args: argparse.Namespace) -> dict[Acl, list[Acl]]:
-    """Validate the options, and return the ACLs that they describe for each resource."""
+    """Validate the options, and return a dict from each selected resource to its requested ACLs."""
     if args.add + args.remove + args.list != 1:
         parser.error("Command must include exactly one action: --list, --add, --remove. ")
     parser.exclude(args, "list", _ENTRY_OPTIONS)

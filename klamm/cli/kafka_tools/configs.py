@@ -46,7 +46,7 @@ OPTIONS: Final = {
 _RESOURCE_TYPES: Final = {"topics": TOPIC, "brokers": BROKER}
 _NOT_SUPPORTED: Final = ("client-metrics", "groups", "broker-loggers")
 _COMMA: Final = re.compile(r",(?![^\[]*\])")
-"""A comma outside brackets."""
+"""Matches a comma that is not inside square brackets."""
 
 
 def run(name: str, arguments: Sequence[str]) -> int:

@@ -43,7 +43,7 @@ OPTIONS: Final = {
     "max-block-ms": ("MS", "how long to wait for the topic (default: 60000)"),
 }
 _LINE_END: Final = rb"\r\n|\r(?!\Z)|\n"
-r"""The regex for a line end. A \r at the end of a chunk does not match yet, because \n may follow in the next chunk."""
+r"""The regex for a line end. It does not match a \r at the end of a chunk, because the next chunk may begin with \n."""
 
 
 @dataclass

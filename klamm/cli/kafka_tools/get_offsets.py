@@ -14,7 +14,7 @@ from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _TIMES: Final = ("latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload")
-"""The names of the special ListOffsets timestamps -1, -2 and so on."""
+"""The names of the special ListOffsets timestamps, in order: "latest" is -1, "earliest" is -2, and so on."""
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("REGEX", "the topics (default: all)"),

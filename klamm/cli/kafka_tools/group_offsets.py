@@ -36,8 +36,8 @@ _DURATION: Final = r"P(?!$)(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\
 def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[str]) -> None:
     """Run `--reset-offsets`.
 
-    Raises ToolError for invalid options. Raises KafkaError for the failures after which Kafka's tool still exits with
-    status 0.
+    Raises ToolError for invalid options, and KafkaError if a request fails. The two are distinct because Kafka's tool
+    still exits with status 0 after a failed request.
     """
     rows = []
     for group_id in group_ids:
@@ -132,7 +132,10 @@ def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, 
 
 
 def _csv_cell(value: object) -> str:
-    """Format a CSV cell. Like Kafka's tool, quote it if it is long or has a character that sorts before `-`."""
+    """Format a CSV cell.
+
+    Like Kafka's tool, quote the cell if it has more than 24 characters, or a character below `-` in ASCII.
+    """
     text = str(value)
     return '"' + text.replace('"', '""') + '"' if len(text) > 24 or min(text, default="-") < "-" else text
 
@@ -184,7 +187,7 @@ def _named(client: Client, text: str) -> list[TopicPartition]:
 
 
 def _print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
-    """Print a table. `least` has the minimum column widths; all columns but the last grow to fit their cells."""
+    """Print a table. `least` has the minimum width of each column. All columns but the last grow to fit their cells."""
     cells = [list(map(str, row)) for row in rows]
     widths = [max(width, *(len(row[column]) for row in cells)) for column, width in enumerate(least[:-1])]
     print()

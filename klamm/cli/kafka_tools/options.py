@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.cli.client_access import ClientSecurity
 
 _API_TIMEOUT_MS: Final = 60_000
-"""Kafka's default.api.timeout.ms: how long its tools wait for a broker that is still starting."""
+"""How long the tools wait for a broker that is still starting. The value is Kafka's default.api.timeout.ms."""
 
 
 class ToolError(ValueError):

@@ -1,5 +1,6 @@
-"""Formats the entries ("facts") of a log dump as text, one line each, so that output is streamed for files
-of any size.
+"""Formats the entries ("facts") of a log dump as text.
+
+Each entry becomes one line on its own, so that the output can be streamed for files of any size.
 """
 
 from __future__ import annotations

@@ -67,7 +67,10 @@ def run(args: argparse.Namespace) -> int:
 
 @contextmanager
 def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
-    """Lock all data directories, like a broker. Raises LockedError."""
+    """Lock all data directories inside the block, as a running broker does.
+
+    Raises LockedError if one is already locked.
+    """
     from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.verify.directory_check import is_data_directory
 

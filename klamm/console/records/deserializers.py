@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Form, Schemas
 
 Mark = dict[str, str]
-"""An extra row field, `transaction`, for a record that is aborted or not yet committed. Empty for other records."""
+"""The extra fields for a record's JSON row.
+
+It has the key `transaction` if the record is aborted or not yet committed, and is empty otherwise.
+"""
 
 CUT_CHARACTERS: Final = 4000
 """The length to which record lists truncate keys and values. `/api/record` returns them in full."""
@@ -35,7 +38,10 @@ SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json sch
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _OPENING: Final = re.compile(r"\s*+[{\[]")
 _BINARY: Final = (b"\0", b"\xff")
-"""First bytes that suggest binary data: the magic byte of a value with a schema, or the high byte of a number."""
+"""The first bytes that suggest that a key or value is binary data.
+
+They are the magic byte of a value with a schema, and the high byte of a small positive or negative number.
+"""
 _LARGE_BYTES: Final = 50_000
 """The size above which JSON is parsed on a worker thread. Parsing this much takes a few milliseconds."""
 _UNKNOWN: Final = object()
@@ -58,14 +64,21 @@ NULL: Final = Shown("null", "")
 
 
 class Decoders(NamedTuple):
-    """The schemas and decoders of a request. `names` has the key's and the value's decoder, each one of `DECODERS`."""
+    """How a request decodes records.
+
+    `schemas` looks up schemas. `names` has the name of the key decoder and of the value decoder, each one of
+    `DECODERS`.
+    """
 
     schemas: Schemas
     names: tuple[str, str] = ("auto", "auto")
 
 
 class _PendingError(Exception):
-    """Raised if decoding has to wait. `ShownRecord.evaluate` runs `work`, and then retries."""
+    """Raised if decoding has to wait for a schema or a worker thread.
+
+    `ShownRecord.evaluate` catches it, runs its `work`, and then retries.
+    """
 
     def __init__(self, work: Work[None]) -> None:
         self.work = work
@@ -85,7 +98,10 @@ class ShownRecord:
         self._trees = [_UNKNOWN, _UNKNOWN]
 
     def evaluate(self, function: Callable[[ShownRecord], Any]) -> Work[Any]:
-        """Return `function(self)`, retrying whenever it had to wait for a schema or a worker thread."""
+        """Return `function(self)`.
+
+        If decoding has to wait for a schema or a worker thread, this waits and then calls `function` again.
+        """
         while True:
             try:
                 return function(self)

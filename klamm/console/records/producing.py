@@ -34,7 +34,10 @@ Json = dict[str, Any]
 _COPIES_MAX: Final = 100_000
 _SENT_RECORDS: Final = 2000
 _SENT_BYTES: Final = 4 * 1024 * 1024
-"""The maximum size of one chunk when many copies of a record are sent. `_SENT_RECORDS` limits its number of records."""
+"""The maximum size in bytes of one chunk of records. Many copies of a record are produced in such chunks.
+
+A chunk also has at most `_SENT_RECORDS` records.
+"""
 _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50
@@ -190,7 +193,10 @@ class _InputSerializer:
 
 
 def _written(form: Form, text: str, original: bytes | None) -> bytes:
-    """Serialize the JSON `text`, or return the `original` bytes if the value was not edited."""
+    """Serialize the JSON `text` with the schema `form`.
+
+    If `original` already decodes to the same value, return those bytes.
+    """
     value = read_exact(text)
     with suppress(ValueError):
         if original is not None and form.decodes_to(original, write_exact(value)):

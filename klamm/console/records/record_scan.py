@@ -28,21 +28,21 @@ Json = dict[str, Any]
 
 _FETCH_BYTES: Final = 512 * 1024
 _SPAN, _SPAN_MAX = 50, 5000
-"""The initial and the maximum number of offsets to read from one partition before switching to another."""
+"""The initial and the maximum size of a span: the number of offsets that are read from one partition in one go."""
 _ROWS_PER_STEP: Final = 200
 _ALL: Final = 1 << 62
 _FEW_PARTITIONS: Final = 20
-"""The number of partitions above which a scan first looks up each partition's next timestamp.
+"""The partition count above which a scan begins by looking up the timestamp of each partition's next record.
 
-Most partitions then do not have to be read.
+With these timestamps, the scan can leave most partitions unread.
 """
 
 
 class ScanQuery(NamedTuple):
-    """What to scan.
+    """The parameters of a scan.
 
-    With `newest`, the scan runs backwards from the end. Otherwise it starts at `offset`, at `time_ms`, or at the
-    beginning.
+    If `newest` is set, the scan runs backwards from the end. Otherwise it runs forwards from `offset`, from `time_ms`,
+    or from the beginning.
     """
 
     topic: str
@@ -71,10 +71,10 @@ class _Lane:
 
 
 class RecordScan:
-    """Executes one query.
+    """Executes one `ScanQuery`.
 
-    `found` is called with result rows, in order. `progress` is called with the number of offsets read and the total; if
-    it returns a reply, the scan waits for that reply.
+    The callback `found` receives the result rows, in order. The callback `progress` receives the number of offsets read
+    so far and the total number. If `progress` returns a `Reply`, the scan pauses until that reply resolves.
     """
 
     def __init__(
@@ -189,8 +189,8 @@ class RecordScan:
     def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
         """Add a batch's matching records to `matches`.
 
-        Returns the timestamp of the examined record that is next to the partition's unread range, or None if no record
-        was examined.
+        Returns the timestamp of the last examined record in scan direction, which is the oldest one if the scan runs
+        backwards. Returns None if no record was examined.
         """
         test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
         most = _ALL if self._query.newest else self._query.limit
@@ -224,7 +224,10 @@ class RecordScan:
             self._pending = heapq.nsmallest(self._left, self._pending)
 
     def _emit(self, bound: float) -> Work[None]:
-        """Emit the buffered rows up to `bound`, which no unread record can precede."""
+        """Emit the buffered rows whose sort key is at most `bound`.
+
+        No unread record may have a sort key below `bound`.
+        """
         while True:
             rows: list[Json] = []
             while self._pending and self._left > 0 and self._pending[0][0] <= bound and len(rows) < _ROWS_PER_STEP:

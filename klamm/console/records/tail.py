@@ -25,12 +25,18 @@ Json = dict[str, Any]
 
 _PER_STEP: Final = 200
 _OFFSETS_MAX: Final = 20_000
-"""The maximum number of new records that are examined in one round. If there are more, the oldest are skipped."""
+"""The maximum number of new records that one call of `Tail.news` examines.
+
+If there are more, the oldest are skipped.
+"""
 _FETCH_BYTES: Final = 512 * 1024
 
 
 class TailUpdate(NamedTuple):
-    """The new records of one round. `skipped` counts, by topic, the new records that are not in `rows`."""
+    """The new records that one call of `Tail.news` found.
+
+    `skipped` counts, by topic, the new records that are not in `rows`.
+    """
 
     rows: list[Json]
     skipped: dict[str, int]

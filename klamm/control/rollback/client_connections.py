@@ -1,8 +1,9 @@
 """Keeps client connections open while `restore` replaces the nodes of this process.
 
 Clients cope badly with losing all connections at once: librdkafka can hang in `send_offsets_to_transaction`, and all
-clients wait for their reconnect backoff. So the old broker stops reading and finishes the pending requests, and the new
-broker adopts the socket. A connection that cannot be moved is closed, but only once the new broker accepts connections.
+clients wait for their reconnect backoff. So the old broker stops reading from each connection and finishes its pending
+requests, and then the new broker adopts the socket. A connection that cannot be moved is closed, but not before the new
+broker accepts connections.
 """
 
 from __future__ import annotations
@@ -23,13 +24,17 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
 
 _FINISH_MS: Final = 1000
-"""How long pending requests get to finish. By default, a Fetch waits for 500 ms."""
+"""How long pending requests get to finish before their connections are moved.
+
+It is longer than the 500 ms for which a Fetch waits by default.
+"""
 
 
 class ClientConnections(contextlib.ExitStack):
     """Moves client connections from the old brokers to the new ones.
 
-    Call `pause`, `detach` and `attach` in this order. On exit, connections that were not moved resume or close.
+    Use it as a context manager, and call `pause`, `detach` and `attach` in this order. When the block exits, each
+    connection that was not moved is either resumed or closed.
     """
 
     def __init__(self) -> None:
@@ -40,7 +45,9 @@ class ClientConnections(contextlib.ExitStack):
         self.callback(self._release)
 
     async def pause(self, call: ControlCall, brokers: Iterable[Broker]) -> None:
-        """Stop reading the connections that can move, and wait a moment for their pending requests."""
+        """Stop reading from the connections that can be moved, and wait briefly for their pending requests
+        to finish.
+        """
         for broker in brokers:
             guards = broker.listeners.guards
             for name, connection in broker.listeners.connections():

@@ -19,14 +19,14 @@ _REASON: Final = "control"
 _RELEASE_S: Final = 2.0
 """How long a control waits at its end for the nodes to resume the paused requests.
 
-A stalled node that misses this timeout still resumes its requests later.
+If a stalled node misses this timeout, the node still resumes its requests later.
 """
 
 
 async def hold_requests(call: ControlCall, api_keys: Collection[int] | None) -> None:
-    """On every broker, pause client requests of these APIs, and resume those of all other APIs.
+    """On every broker, pause client requests of the APIs `api_keys`, and resume requests of all other APIs.
 
-    None pauses all APIs.
+    If `api_keys` is None, requests of all APIs are paused.
     """
     await call.cluster.repeat("hold", _hold, api_keys)
 
@@ -44,9 +44,9 @@ async def released_at_exit(call: ControlCall) -> AsyncIterator[None]:
 
 @per_engine(lambda engine: engine.hold)
 def _hold(context: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
-    """Pause client requests of these APIs, or of all APIs if `api_keys` is None.
+    """Pause client requests of the APIs `api_keys` in one broker, or of all APIs if `api_keys` is None.
 
-    If `api_keys` is not None, this also allows new transactions again.
+    If `api_keys` is not None, the broker also stops refusing new transactions.
     """
     faults = faults_of(context.broker)
     if api_keys is None or api_keys:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.log.state_machine import Decision
 
 GRACE_MS: Final = 1000
-"""The age up to which a control lets a transaction finish instead of aborting it."""
+"""The maximum age of an open transaction that a control waits for. An older transaction is aborted instead."""
 
 
 async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: float) -> None:

@@ -1,12 +1,12 @@
 """Lets connected clients continue with a topic that a reset has deleted and that is then created again.
 
-- Consumers auto-create their topic at once, and would not notice added partitions for minutes. So the topic gets its
-  former partition count. It is also included in the first Metadata response, because kafka-python and aiokafka can get
-  stuck on a missing topic.
+- Consumers auto-create their topic at once, and would not notice added partitions for minutes. So the topic is created
+  with its former partition count. The topic is also included in the first Metadata response, because kafka-python and
+  aiokafka can get stuck on a missing topic.
 - librdkafka rejoins its group while the topic is missing, and then waits five minutes. So the group is rebalanced when
   the topic is back.
 - librdkafka ignores a leader whose epoch is lower than one it has seen, even for a new topic. So the new topic's leader
-  epochs continue from the old ones.
+  epochs continue from those of the deleted topic.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ async def remember_topics(call: ControlCall, declared: Mapping[str, int]) -> Non
 
 
 async def continue_epochs(call: ControlCall, highest: Mapping[str, int]) -> None:
-    """Make the leader epochs of recreated topics start above `highest`, which maps topic names to their
-    former epochs.
+    """Make each recreated topic start with leader epochs above its former ones.
+
+    `highest` maps a topic name to the highest leader epoch that the deleted topic had.
     """
     for node in call.running:
         await call.run_on(node, _keep_epochs, highest)

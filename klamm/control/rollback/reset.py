@@ -1,8 +1,9 @@
 """The `reset` control: returns the cluster to its state after startup, while clients stay connected.
 
-Client requests are held while topics and groups are replaced, so no client sees an intermediate state. Produce requests
-stay held until the expelled members have dropped their positions, because these members would otherwise read the new
-records twice. The internal topics are kept, so that clients keep their coordinators.
+Client requests are paused while topics and groups are replaced, so no client sees an intermediate state. All group
+members are expelled. Produce requests stay paused until these members have dropped their fetch positions, because the
+members would otherwise read the new records twice. The internal topics are kept, so that clients keep their
+coordinators.
 """
 
 from __future__ import annotations
@@ -67,9 +68,10 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
 async def _await_assignments(call: ControlCall) -> None:
     """Give the members that have rejoined a few seconds to complete their rebalance.
 
-    kafkajs cannot compute an assignment while its topic is missing. It keeps fetching its old partitions until it gives
-    up, so it would read the first records of a recreated topic twice. The wait takes at most a quarter of the call's
-    remaining time, because the later steps must not time out.
+    This is needed for kafkajs, which cannot compute an assignment while its topic is missing. It keeps fetching its old
+    partitions until it gives up on the assignment, so it would read the first records of a recreated topic twice.
+
+    The wait takes at most a quarter of the call's remaining time, because the later steps must not time out.
     """
     clock = call.cluster.clock
     deadline_ms = clock.monotonic_ms() + min(SILENCE_MS, call.remaining_ms / 4)
@@ -93,7 +95,8 @@ def _has_unassigned_group(context: NodeContext) -> bool:
 def held_for_members(seed: Seed) -> list[int]:
     """Return the APIs whose requests stay paused while group members rejoin.
 
-    If the seed has records, ListOffsets is paused too, so that a consumer at `latest` starts after those records.
+    Produce is always paused. If the cluster has initial records (`seed.records`), ListOffsets is paused too, so that a
+    consumer that starts at `latest` starts after those records.
     """
     return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
 
@@ -107,7 +110,10 @@ async def _replace_state(call: ControlCall, seed: Seed) -> tuple[set[str], set[s
 
 
 async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
-    """Delete all topics and create the declared ones. Returns the names of the deleted topics."""
+    """Delete all topics, and create the cluster's initial topics from `seed`.
+
+    Returns the names of the deleted topics.
+    """
     counts = {topic.name: max(topic.partitions, 0) for topic in seed.topics}
     await call.retry(partial(remember_topics, call, counts))
     await call.cluster.run_on_running_brokers(sequences.watch_sequences)
@@ -143,9 +149,10 @@ async def _dissolve_groups(call: ControlCall, done: set[str]) -> None:
 
 
 def _check_deletable(context: NodeContext) -> None:
-    """Refuse the reset before anything changes if delete.topic.enable is false.
+    """Raise ControlError if the reset has topics to delete but delete.topic.enable is false.
 
-    If only a separate controller has that setting, the reset fails later, when it deletes the topics.
+    This check runs before anything changes. It sees only the broker's config: if only a separate controller disables
+    deletion, the reset fails later, when it deletes the topics.
     """
     if not context.broker.config.bool("delete.topic.enable") and (names := _topic_names(context)):
         raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
@@ -190,7 +197,7 @@ def _dissolve(context: NodeContext, group_id: str) -> Work[None]:
 def _check_aware(context: NodeContext, held_ms: float) -> None:
     """Raise NotYet until the expelled members have noticed their removal.
 
-    Until then, they keep reading from their old positions.
+    The reset waits for this because such members keep reading from their old positions until they notice.
     """
     for group_id, member_id in context.singleton(MemberTracker).unaware(held_ms):
         raise NotYet(

@@ -73,11 +73,12 @@ def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
 
 
 def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: MetadataImage) -> None:
-    """Increase `epochs`, in place, to the highest leader epochs that clients may have seen.
+    """Update `epochs` in place, so that it has the highest leader epoch that clients may have seen for each partition.
 
-    The keys are topic names and partitions, because clients know a topic by name even if its id has changed. If a topic
-    was deleted after the snapshot, its last epoch is unknown. An upper bound is used instead: an epoch rises at most
-    once per metadata record.
+    The keys are (topic name, partition index), because clients know a topic by name even if its id has changed.
+
+    If a topic was deleted after the snapshot, its last epoch is unknown, so an upper bound is used. The bound relies on
+    the fact that an epoch rises at most once per metadata record.
     """
     for image, is_past in ((now, False), (wanted, True)):
         for topic_id, topic in image.topics.by_id.items():
@@ -110,9 +111,9 @@ async def continue_metadata(
 def _write_metadata(
     context: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
-    """Write the producer id counter, leaders and epochs, if this node is the active controller.
+    """If this node is the active controller, write the producer id counter, the leaders and the leader epochs.
 
-    Return whether it is.
+    Returns whether the node is the active controller.
     """
     metadata = context.broker.metadata
     if not metadata.is_active:
@@ -126,7 +127,7 @@ def _write_metadata(
 
 
 def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]) -> Iterator[Message]:
-    """Yield the partition records that set the snapshot's leaders and the new epochs.
+    """Yield the metadata records that give each partition its leader from the snapshot and its new leader epoch.
 
     Raises NotYet until the ISRs are complete again, so that the controller makes no competing changes.
     """
@@ -190,7 +191,7 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 class FormerMembers:
     """The group members that were alive before a restore.
 
-    After the restore, it observes their requests on all brokers.
+    After the restore, this object observes the members' requests on all brokers, to learn when they have rejoined.
     """
 
     def __init__(
@@ -219,10 +220,10 @@ class FormerMembers:
 
     @contextlib.asynccontextmanager
     async def expelled(self, call: ControlCall) -> AsyncIterator[None]:
-        """Expel all members, and refuse fetches inside the block.
+        """Expel all members, and refuse Fetch requests inside the block.
 
-        Without that, members would continue from their old positions. Fetches get an error instead of being paused,
-        because a paused fetch would block a FindCoordinator request behind it on the same connection.
+        If fetches were served, the members would continue from their old positions. Fetches get an error instead of
+        being paused, because a paused fetch would block a FindCoordinator request behind it on the same connection.
         """
         if self._unaware:
             await _await_coordinators(call, GROUP_METADATA_TOPIC)
@@ -294,9 +295,10 @@ def _observe(context: NodeContext, observer: FormerMembers, is_on: bool) -> None
 
 
 def _expel_all(context: NodeContext, former: Collection[str]) -> Work[None]:
-    """Remove the members that the snapshot contains.
+    """Remove the group members that were restored from the snapshot.
 
-    Members of the `former` groups get UNKNOWN_MEMBER_ID from now on, even if their group is not in the snapshot.
+    `former` has the groups that existed before the restore. Their members get UNKNOWN_MEMBER_ID from now on, even if
+    their group is not in the snapshot.
     """
     broker, runtime = context.broker, context.broker.groups.runtime
     yield from check_loaded(context)

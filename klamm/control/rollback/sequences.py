@@ -1,10 +1,10 @@
-"""Carries the sequence numbers of idempotent producers across a `reset` or `restore`.
+"""Preserves the sequence numbers of idempotent producers across a `reset` or `restore`.
 
 A producer that stays connected continues with its next sequence number, but the partition has lost the earlier batches.
-If the partition expected an older number, the producer would fail with OUT_OF_ORDER_SEQUENCE_NUMBER. If it accepted any
-number, a batch could overtake an earlier one that got a retriable error, and the earlier batch would be lost. So the
-control reads the last sequence numbers from the old partitions, and sets them as `ProducerState.former` in the new
-partitions.
+If the partition expected an older number, the producer would fail with OUT_OF_ORDER_SEQUENCE_NUMBER. If the partition
+accepted any number, a batch could overtake an earlier batch that got a retriable error, and the earlier batch would be
+lost. So the control reads the last sequence numbers from the old partitions, and sets them as `ProducerState.former` in
+the new partitions.
 """
 
 from __future__ import annotations
@@ -30,12 +30,13 @@ V = TypeVar("V")
 LastSequences: TypeAlias = dict[int, tuple[int, int]]
 """Producer id -> the producer's epoch and last sequence number in one partition."""
 ByTopic: TypeAlias = dict[str, dict[int, LastSequences]]
-"""Topic name -> partition index -> sequences."""
+"""Maps a topic name and then a partition index to the last sequence numbers of that partition's producers."""
 
 _KEPT_MAX: Final = 1000
-"""The maximum number of producers per partition whose sequences are kept across a control.
+"""The maximum number of producers per partition whose sequence numbers are kept across a `reset` or `restore`.
 
-The same limit applies to the number of topics that do not exist at the moment. In both cases the newest are kept.
+It is also the maximum number of currently nonexistent topics for which sequence numbers are kept. In both cases the
+newest entries are kept.
 """
 
 
@@ -53,24 +54,27 @@ class _Carried(NamedTuple):
 class BrokerSequences:
     """Preserves the sequence numbers of idempotent producers on one broker.
 
-    It sets the sequences from before the last `reset` or `restore` in each partition that this broker leads. It also
-    reads the current sequences for the next such control.
+    In each partition that this broker leads, it installs the sequence numbers from before the last `reset` or
+    `restore`. It also reads the current sequence numbers for the next `reset` or `restore`.
     """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._carried = _Carried({}, {}, 0)
         self._missing: ByTopic = {}
-        """The sequences of topics that do not exist. Only the next topic with the same name gets them."""
+        """The kept sequence numbers of topics that do not exist at the moment.
+
+        They are given to the next topic that is created with the same name, and only to that topic.
+        """
         self._watched: list[tuple[str, int, LastSequences, ProducerState]] = []
         broker.metadata.add_publisher(self._publish)
         broker.replicas.on_leadership(self._on_leadership)
 
     def watch(self) -> None:
-        """Keep references to the producer state of all replicas, for a later `read`.
+        """Keep references to the producer state of all replicas, for a later call of `read`.
 
-        `read` then works even after the replicas are deleted or the node is killed. Reading that late also covers the
-        batches that were still being appended when the control began.
+        Because of these references, `read` works even after the replicas are deleted or the node is killed. Calling
+        `read` that late also covers the batches that were still being appended when the control began.
         """
         if self._watched:  # the previous control failed before it carried them over
             self._missing = self.read()
@@ -107,10 +111,10 @@ class BrokerSequences:
                     self._carried.sequences.setdefault((topic.topic_id, index), sequences)
 
     def _former(self, key: PartitionKey) -> LastSequences:
-        """Return the sequences that a partition had before the last `reset` or `restore`.
+        """Return the sequence numbers that a partition had before the last `reset` or `restore`.
 
-        They expire after producer.id.expiration.ms. By then, a producer may have written further batches that the
-        partition has forgotten.
+        The result is empty once producer.id.expiration.ms has passed since then. The old numbers may be outdated by
+        that time, because a producer may have written further batches that the partition has already forgotten.
         """
         broker = self._broker
         expiration_ms = next(iter(broker.log_dirs.directories)).producer_id_expiration_ms

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 class NodeInMemory(ControlledNode, Protocol):
     """A `ControlledNode` with the additional attributes of `NodeInProcess` that snapshots need.
 
-    `node` is the server object of the latest run.
+    `node` is the `Server` object that was created when the node last started.
     """
 
     disk: MemoryDisk
@@ -69,7 +69,7 @@ async def snapshot(call: ControlCall) -> results.SnapshotId:
     nodes = await _nodes_in_memory(call, "snapshot")
 
     async def take() -> Snapshot:
-        """Copy the disks without awaiting, so that no node changes anything in between."""
+        """Copy the disks of all nodes. This never awaits, so that no node can write while the copies are made."""
         if down := [node.serving.node_id for node in nodes if not node.is_ready]:
             raise ControlError(CONFLICT, f"node {down[0]} is not running: a snapshot needs all nodes")
         _check_transactions(nodes)
@@ -135,8 +135,8 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
 async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:
     """Start the stopped nodes with their current data.
 
-    Some producer sequences, epochs, members and schema ids may be known only to these nodes. Transactions that the
-    outage has left open are aborted, because they cannot finish while client requests are paused.
+    This is needed because some producer sequences, epochs, members and schema ids may be known only to these nodes.
+    Transactions that the outage has left open are aborted, because they cannot finish while client requests are paused.
     """
     call.waits_for("the stopped nodes are starting")
     await _start_all(call.cluster, stopped)
@@ -201,7 +201,11 @@ def _latest_image(nodes: Sequence[NodeInMemory]) -> MetadataImage:
 
 
 def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
-    """Raise ControlError if a transaction is open, and a retriable error if one is completing or not loaded yet."""
+    """Check that no transaction is in progress.
+
+    Raises ControlError if a transaction is open. Raises a retriable error if a transaction is completing, or if a
+    coordinator is still loading.
+    """
     brokers = _brokers(nodes)
     if any(broker.has_transactions and broker.transactions.runtime.is_loading for broker in brokers):
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
@@ -213,7 +217,10 @@ def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
 
 
 async def _start_all(cluster: ControlledCluster, nodes: Sequence[ControlledNode]) -> None:
-    """Start the nodes concurrently, because each needs the quorum. Raises ControlError."""
+    """Start the nodes. Raises ControlError if one fails to start.
+
+    They start concurrently, because no node becomes ready before the quorum has formed.
+    """
     try:
         async with asyncio.TaskGroup() as starts:
             for node in nodes:

@@ -15,7 +15,7 @@ _PROMOTIONS: Final = {
     "bytes": frozenset({"string"}),
     "string": frozenset({"bytes"}),
 }
-"""Reader's type -> writer's types that it can read."""
+"""Maps a reader's type to the other writer types that it can read. Avro calls this promotion."""
 
 
 class Difference(NamedTuple):

@@ -11,9 +11,9 @@ _RANGES: Final = {"int": 1 << 31, "long": 1 << 63}
 
 
 class Defaults:
-    """Validates one schema's defaults.
+    """Validates the default values in one schema.
 
-    Results for records are cached, as unions can lead to the same check many times.
+    The results for record types are cached, because unions can lead to the same check many times.
     """
 
     def __init__(self) -> None:

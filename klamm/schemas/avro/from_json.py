@@ -18,7 +18,10 @@ Decimals = Literal["number", "bytes", "either"]
 
 _BITS: Final = {"int": 31, "long": 63}
 BRANCH: Final = "branch"
-"""The name of the only field of the record that wraps each union branch in the schemas given to fastavro."""
+"""The field name in the wrapper record of a union branch.
+
+In the schemas that are given to fastavro, each union branch is wrapped in a record that has only this field.
+"""
 
 
 def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
@@ -31,7 +34,7 @@ class FromJson:
     def __init__(self, decimals: Decimals) -> None:
         self._decimals = decimals
         self._chosen: dict[tuple[int, int], tuple[str, Any] | MismatchError] = {}
-        """The chosen branches by (id(union), id(value)).
+        """A cache of the union branch that was chosen for a value, keyed by (id(union), id(value)).
 
         Without this cache, nested unions could take exponential time.
         """
@@ -144,10 +147,10 @@ def _fits(schema: AvroSchema, value: Any, decimals: Decimals, is_lenient: bool) 
 
 
 def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: bool) -> Any:
-    """Convert a scalar value.
+    """Convert a scalar JSON value to its fastavro datum.
 
-    With `is_lenient`, this also accepts forms that another union branch would match better, such as a date given as a
-    string.
+    If `is_lenient` is set, this also accepts JSON forms that another union branch would match better, such as a date
+    given as a string.
     """
     kind, meaning = schema.type_name, logical.logical_type(schema) if schema.props else ""
     if isinstance(value, str):

@@ -19,12 +19,15 @@ _LOGICAL_TYPES: Final = {
 }
 _FIXED_SIZES: Final = {"uuid": 16, "duration": 12}
 _DOUBLE_END: Final = 1 << 1023
-"""The magnitude from which a default is no longer converted to `float`, because the conversion could overflow."""
+"""The limit on the magnitude of a default that is converted to `float`. Converting a larger number could overflow."""
 _FLOAT_MAX: Final = 3.4028234e38
 
 
 def first_properties(schema: AvroSchema) -> list[str]:
-    """Return the property names of a valid logical type. Normalization writes them before all other properties."""
+    """Return the names of the properties that define the schema's logical type, if it has a valid one.
+
+    Normalization writes these properties before all others.
+    """
     name = schema.props.get("logicalType")
     if name == "decimal" and schema.type_name in ("bytes", "fixed"):
         precision, scale = schema.props.get("precision"), schema.props.get("scale", 0)
@@ -38,10 +41,10 @@ def first_properties(schema: AvroSchema) -> list[str]:
 
 
 def keeps_default(schema: AvroSchema, value: Any) -> bool:
-    """Return whether normalization keeps a default.
+    """Return whether normalization keeps a field's default value.
 
-    Avro for Java reads a union's default as the first branch, and drops a string or number that belongs to another
-    branch.
+    Avro for Java interprets a union's default as a value of the union's first branch. It drops a string or number that
+    belongs to another branch.
     """
     kind = _first(schema).type_name
     if isinstance(value, str):
@@ -52,10 +55,10 @@ def keeps_default(schema: AvroSchema, value: Any) -> bool:
 
 
 def normal_default(schema: AvroSchema, value: Any, former: Defaults | None = None) -> Any:
-    """Convert the numbers in a default to the field's type: for a double, 1 becomes 1.0.
+    """Convert the numbers in a default value to the field's type. For example, 1 becomes 1.0 for a double.
 
-    If `former` is given, the conversion is the one for `ParsedSchema.former_text`: a union uses the branch that matches
-    the value, and floats keep their digits.
+    If `former` is given, this converts as earlier klamm releases did (see `ParsedSchema.former_text`): a union uses the
+    branch that matches the value, and floats keep their digits.
     """
     if former is None:
         schema = _first(schema)

@@ -11,7 +11,11 @@ from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
 from klamm.schemas.json_text import json_string, write_json
 
 Form: TypeAlias = Literal["plain", "sorted", "normal", "former normal"]
-"""The output form. `sorted` sorts the custom properties. For `former normal`, see `ParsedSchema.former_text`."""
+"""The form in which a schema is printed.
+
+`plain` keeps the order of the custom properties, and `sorted` sorts them. `normal` is the normalized form. `former
+normal` is the normalized form of earlier klamm releases (see `ParsedSchema.former_text`).
+"""
 
 
 def avro_text(schema: AvroSchema, known: Iterable[str] = (), form: Form = "plain") -> str:

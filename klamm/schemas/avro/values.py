@@ -1,8 +1,8 @@
 """Serializes and deserializes Avro values with fastavro.
 
 fastavro gets a rewritten schema with the same binary encoding, in which every type has the logical type `klamm`. This
-makes it call back for each item. The callback builds the JSON value, charges the budget, and lets other threads run. It
-also limits the nesting depth, which fastavro does not.
+makes fastavro call a callback for each item. The callback builds the JSON value, charges the work budget (`budget.py`),
+and lets other threads run. It also limits the nesting depth, because fastavro has no such limit.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, shown_real
 
 _ENTRY: Final = "klamm entry"
-"""A zero-byte field that is added at the start of each record, to track the nesting depth."""
+"""The name of an extra field at the start of each record.
+
+It takes no bytes, and its callback tracks the nesting depth.
+"""
 _EXAMPLES: Final[dict[str, Any]] = {"null": None, "boolean": False, "float": 0.0, "double": 0.0, "int": 0, "long": 0}
 _EXAMPLE_DAY: Final = "2026-01-01"
 _EXAMPLE_LEVELS: Final = 6

@@ -23,7 +23,7 @@ LENIENT: Final = frozenset(
         "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
     }
 )
-"""The changes that the policy LENIENT allows."""
+"""The breaking changes that the compatibility policy LENIENT allows."""
 _LEAVES: Final = frozenset({"any", "boolean", "const", "integer", "none", "null", "number", "string"})
 
 Path = tuple[str, ...]
@@ -35,19 +35,19 @@ class Comparison:
     def __init__(self, *, is_lenient: bool) -> None:
         self._allowed = LENIENT if is_lenient else frozenset[str]()
         self._compatible: dict[tuple[int, int], tuple[Node, Node]] = {}
-        """The pairs of nodes that are compatible or still being compared.
+        """The pairs of nodes that are compatible or still being compared, keyed by their `id()`s.
 
-        The values keep the nodes alive, so that their `id()`s are not reused.
+        The dict's values are the nodes themselves. That keeps the nodes alive, so that their `id()`s are not reused.
         """
         self._breaking: dict[tuple[int, int], tuple[Node, Node, int, list[Change]]] = {}
-        """The incompatible pairs of nodes.
+        """The pairs of nodes that are known to be incompatible, keyed by their `id()`s.
 
-        Each has the length of the path at which it was compared, and its breaking changes.
+        Each value has the two nodes, the length of the path at which they were compared, and their breaking changes.
         """
         self._work = StepCounter()
         self._numbers: dict[Hashable, int] = {}
         self._number_of: dict[int, int] = {}
-        """Caches `_number` by the `id()` of a list or object."""
+        """A cache of the results of `_number`, keyed by the `id()` of a JSON array or object."""
 
     def compare(self, old: Node, new: Node, path: Path = ()) -> list[Change]:
         """Return the breaking changes from `old` to `new`. Raises InvalidSchemaError if that takes too many steps."""
@@ -163,7 +163,10 @@ class Comparison:
         return [*marks, *properties]
 
     def _number(self, value: Any) -> int:
-        """Intern a JSON value: equal values get the same number."""
+        """Return a number that identifies a JSON value, so that values can be compared quickly.
+
+        Equal values get the same number.
+        """
         if not isinstance(value, dict | list):
             return self._numbers.setdefault(value, len(self._numbers))
         if id(value) not in self._number_of:
@@ -319,7 +322,10 @@ def _class(node: Node) -> str:
 
 
 def _are_bytes(old: Node, new: Node) -> bool:
-    """Return whether both are Kafka Connect bytes: Connect writes decimals as either strings or numbers."""
+    """Return whether one schema is a string, the other is a number, and both have the Kafka Connect type `bytes`.
+
+    Such schemas are treated as the same type, because Connect writes decimals as either strings or numbers.
+    """
     return {_class(old), _class(new)} == {"string", "number"} and (
         old.value("connect.type") == new.value("connect.type") == "bytes"
     )

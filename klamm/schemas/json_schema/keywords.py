@@ -122,9 +122,9 @@ _SPECIAL: Final = {"DEPENDENCY_SCHEMA_ADDED": _MISSING, "SUM_TYPE_NARROWED": _FE
 
 
 def message(change: Change, new: str, old: str) -> str:
-    """Format a change as Confluent's message, including its unbalanced quotes.
+    """Format a change as Confluent's message, including the unbalanced quotes of that message.
 
-    `new` and `old` label the two schemas.
+    `new` and `old` are the words by which the message refers to the two schemas.
     """
     text = _SPECIAL.get(change.kind) or next(text for end, text in _TEXTS if change.kind.endswith(end))
     description = text.format(path="#/" + "/".join(change.path), new=new, old=old)

@@ -35,9 +35,9 @@ class JsonSchema:
 
     @cached_property
     def node(self) -> Node:
-        """The root node for comparisons.
+        """The root `Node` of the schema, for comparing it with another schema.
 
-        Can raise InvalidSchemaError, because imported schemas have not been validated.
+        This can raise InvalidSchemaError, because schemas that were imported into the registry have not been validated.
         """
         check(self._tree, self.documents)
         return load(self._tree, self.documents)

@@ -17,10 +17,10 @@ def matches_all(guesses: Sequence[Sequence[int]], count: int, fits: Callable[[in
     for start in range(len(guesses)):
         # Breadth-first search for an augmenting path.
         wanted_by: dict[int, tuple[int, int]] = {}
-        """The search path of the matching.
+        """The search tree for an augmenting path.
 
-        It maps a right item to the left item that would take it, and to the right item that this left item would give
-        up in exchange.
+        It maps a right item to a pair: the left item that would take it, and the right item that this left item would
+        give up in exchange.
         """
         waiting, partner = deque([(start, -1)]), None
         while waiting:

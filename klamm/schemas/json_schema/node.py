@@ -67,7 +67,10 @@ class Node:
 
     @cached_property
     def required(self) -> dict[str, None]:
-        """The required property names. Empty for draft 3's boolean `required`, which applies to the property itself."""
+        """The names of the required properties.
+
+        It is empty if `required` is a boolean, as in draft 3, because that flag applies to the property itself.
+        """
         names = self.value("required")
         return dict.fromkeys(names if isinstance(names, list) else ())
 

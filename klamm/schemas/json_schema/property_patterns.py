@@ -1,6 +1,7 @@
 """Matches property names against the regular expressions in `patternProperties`.
 
-A schema comparison must finish quickly whatever a client has registered, but Python's `re` can take exponential time.
+Python's `re` cannot be used for every pattern, because it can take exponential time, and a schema comparison must
+finish quickly whatever a client has registered.
 """
 
 from __future__ import annotations
@@ -16,11 +17,14 @@ from klamm.runtime.steps import run_to_completion
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000
-"""The maximum size of an automaton, which is compiled and run without yielding."""
-_STEPS_MAX: Final = 500_000
-"""The maximum number of steps that a match with `re` may need.
+"""The maximum size of the automaton for one pattern.
 
-That takes at most 10 ms, during which `re` holds the GIL.
+The size is limited because an automaton is compiled and run without yielding to the event loop.
+"""
+_STEPS_MAX: Final = 500_000
+"""The maximum number of steps that a match may need if it is done with Python's `re`.
+
+This many steps take at most 10 ms, during which `re` holds the GIL.
 """
 
 

@@ -38,7 +38,9 @@ _KINDS: Final = {
     **dict.fromkeys(("readOnly", "writeOnly"), (bool, 7, "a boolean")),
     "deprecated": (bool, 2019, "a boolean"),
 }
-"""Keyword -> (its value's type, the first draft that has it, the type's description)."""
+"""Maps a keyword to the required type of its value, the first draft that has the keyword, and a description of the
+type.
+"""
 _DRAFTS: Final = {
     "draft-04": 4,
     "json-schema.org/schema": 4,
@@ -48,11 +50,17 @@ _DRAFTS: Final = {
 }
 _DEPTH_MAX: Final = 200
 _BROKEN_PATTERNS: Final = ("unterminated", "unbalanced", "nothing to repeat")
-"""Errors from `re` that mean a pattern is invalid in any dialect. Other patterns may be valid in JavaScript or Java."""
+"""The error messages of `re` which mean that a pattern is invalid in every regex dialect.
+
+A pattern with any other error may still be valid in JavaScript or Java.
+"""
 
 
 _Path: TypeAlias = "tuple[_Path | None, str]"
-"""A path as a linked list: (parent path, last segment). Building a string for each path would repeat long names."""
+"""A path in a schema as a linked list: (parent path, last segment).
+
+Paths are not strings, because building a string for each path would copy long names many times.
+"""
 
 
 def check_new(tree: Any, documents: Documents) -> None:

@@ -1,7 +1,7 @@
-"""Serializes values for a JSON Schema. They are plain JSON, validated with `jsonschema` before they are written.
+"""Serializes values for a JSON Schema. The values are plain JSON, and are validated with `jsonschema` before writing.
 
-A `$ref` can only point to schemas that are referenced in the registry. `format` is only an annotation, as in the
-standard.
+A `$ref` can only point to schemas that are referenced in the registry. The keyword `format` is not validated, because
+the standard makes it only an annotation.
 """
 
 from __future__ import annotations
@@ -30,13 +30,19 @@ from klamm.schemas.values import MismatchError
 _Errors = Iterator[ValidationError]
 
 _KEYWORD_LEVELS: Final = 220
-"""The nesting limit for keywords. Each level of a value takes about two: `properties` and `$ref`."""
+"""The maximum depth of nested keyword checks during validation.
+
+Each nesting level of a value uses about two checks: `properties` and `$ref`.
+"""
 _KEYWORD_ITEMS: Final = 3
 """The budget cost of checking one keyword, in items."""
 _QUICK_MATCH_S, _MATCH_S, _SLOW_MATCH_ITEMS = 0.005, 1.0, 100_000
 _REPEATS: Final = re.compile(r"(\)?)\{(\d{1,9})")
 _REPEATS_MAX: Final = 20_000
-"""The limit for counted repetitions, because `regex` expands them into copies of the subexpression."""
+"""The maximum number of copies that counted repetitions such as `(ab){100}` may create in one pattern.
+
+It is limited because the `regex` library expands a repetition into copies of the subexpression.
+"""
 _MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
 _DIGITS_MAX: Final = 1000
 _MISPLACED: Final = (TypeError, AttributeError, UnknownType)
@@ -97,7 +103,11 @@ class JsonSchemaCodec:
 
 
 def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[Any]:
-    """Find a referenced schema by name suffix, because the library has already joined relative names to the `$id`."""
+    """Return the referenced schema that a `$ref` address points to.
+
+    The reference's name only has to be a suffix of the address, because the library has already joined relative names
+    to the `$id`.
+    """
     for name, resource in resources.items():
         if f"/{address}".endswith(f"/{name.lstrip('./')}"):
             return resource
@@ -122,7 +132,7 @@ def _is_risky(pattern: str) -> bool:
 def _prepared(tree: Any, ignored: str) -> Any:
     """Copy a schema without the keyword `ignored` and without `$schema`.
 
-    `$schema` would make the library switch to a validator that does not charge the budget.
+    `$schema` is removed because it would make `jsonschema` switch to a validator that does not charge the work budget.
     """
     if isinstance(tree, list):
         return _List(_prepared(item, ignored) for item in tree)
@@ -137,7 +147,11 @@ def _prepared(tree: Any, ignored: str) -> Any:
 
 
 class _Object(dict[str, Any]):
-    """A dict with a short `repr`. The library calls `repr` for every error, even for alternatives that it discards."""
+    """A dict with a short `repr`.
+
+    It saves time because `jsonschema` calls `repr` for every validation error, even for alternatives that it then
+    discards.
+    """
 
     def __repr__(self) -> str:
         return "{...}"

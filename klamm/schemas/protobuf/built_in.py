@@ -1,7 +1,7 @@
 """The .proto files that a schema can import without a registry reference, as in Confluent's registry.
 
-Only the Python modules of `google.protobuf` are imported. Any other generated module would add its file to protobuf's
-default pool, where it could clash with the host program's copy.
+This module imports generated Python code only from `google.protobuf`. Any other generated module would add its file to
+protobuf's default descriptor pool, where it could clash with the host program's copy of that file.
 """
 
 from __future__ import annotations

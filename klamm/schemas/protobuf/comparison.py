@@ -21,7 +21,7 @@ _GROUPS: Final = {
     "float": "float",
     "double": "double",
 }
-"""Groups the scalar types that share a wire encoding."""
+"""Maps each scalar type to its wire encoding. Types with the same encoding are compatible."""
 
 
 class Change(NamedTuple):
@@ -131,7 +131,10 @@ class _Comparison:
         return changes and [*changes, Change("FIELD_NAMED_TYPE_CHANGED", path)]
 
     def _imported_message(self, old: ResolvedType, new: ResolvedType) -> list[Change]:
-        """Compare two imported messages by content. Messages of the two main files are compared separately."""
+        """Compare two message types from imported files by their content, and return the breaking changes.
+
+        Messages that the two compared files define themselves are skipped here, because they are compared separately.
+        """
         if old.file is new.file or (old.file is self._old.file and new.file is self._new.file):
             return []
         assert isinstance(old.type, Message) and isinstance(new.type, Message)

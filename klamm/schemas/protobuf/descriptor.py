@@ -17,9 +17,9 @@ _FILE_NAME: Final = "default"
 
 
 def descriptor(names: TypeResolver) -> bytes:
-    """Serialize a file's descriptor like Confluent's registry, with type names as written.
+    """Serialize a file's descriptor as Confluent's registry does. Raises InvalidSchemaError.
 
-    Raises InvalidSchemaError.
+    Type names are kept as they are written in the file, not fully qualified.
     """
     try:
         return _Writer(names).file().SerializeToString()

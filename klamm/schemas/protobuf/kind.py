@@ -63,9 +63,10 @@ class ProtobufSchema:
         return proto_text(normal(names, is_former=True) if is_normal else names.file, is_former=True)
 
     def messages(self) -> dict[tuple[int, ...], Descriptor]:
-        """Return the message descriptors by their message indexes: (0, 1) is the second message nested in the first.
+        """Return the descriptors of all messages, keyed by their message indexes. Raises InvalidSchemaError.
 
-        The descriptors are in a private pool, with all the types that they use. Raises InvalidSchemaError.
+        For example, (0, 1) is the second message nested in the first message. The descriptors are in a private
+        descriptor pool, which also has all the types that they use.
         """
         return self._messages
 

@@ -37,9 +37,10 @@ _Numbered = TypeVar("_Numbered", Field, Group)
 
 
 def normal(names: TypeResolver, *, is_former: bool = False) -> File:
-    """Sort fields by number and options by name, and qualify type names.
+    """Return the normalized file: fields are sorted by number, options are sorted by name, and type names are fully
+    qualified.
 
-    For `is_former`, see `ParsedSchema.former_text`.
+    If `is_former` is set, this normalizes as earlier klamm releases did (see `ParsedSchema.former_text`).
     """
     return (_FormerForm(names) if is_former else _Form(names)).file(names.file)
 

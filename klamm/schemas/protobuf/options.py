@@ -1,7 +1,7 @@
-"""Converts options between .proto text and descriptors: the standard options of descriptor.proto, and Confluent's
-`Meta`.
+"""Converts options between .proto text and descriptors.
 
-Other custom options would need their own files, and Confluent's registry omits them too.
+It supports the standard options of descriptor.proto, and Confluent's custom option `Meta`. Other custom options are
+omitted, because converting them would need the files that define them. Confluent's registry omits them too.
 """
 
 from __future__ import annotations
@@ -46,16 +46,18 @@ _META_FIELDS: Final[Mapping[str, Sequence[str]]] = {
     "params": ("key", "value"),
     "rules": ("name", "doc", "expr", "sql"),
 }
-"""The field names of `Meta` (key "") and its nested messages, numbered from 1. All leaf fields are strings.
+"""The field names of Confluent's `Meta` option (under the key "") and of its nested messages.
 
-They are parsed by hand: a generated class would have to be in protobuf's default pool, and would lose the order of
-`params`.
+Field numbers start at 1 and follow this order. All leaf fields are strings. These messages are parsed by hand, because
+a generated class would have to be in protobuf's default pool, and would lose the order of `params`.
 """
 
 
 def new_file() -> descriptor_pb2.FileDescriptorProto:
-    """Create a FileDescriptorProto from a private pool, so that extensions from the host program cannot alter option
-    bytes.
+    """Create an empty FileDescriptorProto.
+
+    Its class comes from a private descriptor pool, so that extensions that the host program has registered cannot alter
+    the bytes of options.
     """
     file: descriptor_pb2.FileDescriptorProto = _file_class()()
     return file

@@ -81,7 +81,10 @@ class _Parser:
         return file
 
     def _fault(self, reason: str) -> None:
-        """Record an error that only rejects new schemas. Schemas that are already stored must remain parsable."""
+        """Record an error in the file without raising it.
+
+        Such an error rejects only new schemas, because schemas that are already stored must remain parsable.
+        """
         self._file.fault = self._file.fault or self._tokens.error(reason)
 
     def _syntax(self) -> None:

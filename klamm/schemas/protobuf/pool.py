@@ -1,7 +1,7 @@
-"""Loads a file and its dependencies into a private descriptor pool, for reading and writing values.
+"""Loads a .proto file and its dependencies into a private descriptor pool, for reading and writing values.
 
-The registry accepts files that protoc rejects, but the protobuf library is as strict as protoc. So these descriptors
-contain only what affects a value's bytes and JSON, and clashing names are changed.
+The registry accepts files that protoc rejects, but the protobuf library is as strict as protoc. To make such files
+load, the descriptors contain only what affects a value's bytes and JSON, and clashing names are changed.
 """
 
 from __future__ import annotations
@@ -61,8 +61,9 @@ def _indexed(
 
 
 class _Loader:
-    """Loads files into the pool. Files are tracked by `id()`, as reference names can repeat or differ from import
-    paths.
+    """Loads files into the descriptor pool.
+
+    Files are tracked by `id()` instead of by name, because reference names can repeat or differ from import paths.
     """
 
     def __init__(self, names: TypeResolver) -> None:
@@ -102,7 +103,9 @@ class _Loader:
         return self._paths[id(file)]
 
     def load_for_any(self) -> None:
-        """Load all built-in types if the schema uses Any, which can hold types that no field mentions."""
+        """Load all built-in types if the schema uses `google.protobuf.Any`, because an Any can hold a type that no
+        field mentions.
+        """
         for prefix in PATHS if self.has_any else ():
             for name in built_in_types(prefix):
                 resolved = self.root.find(f".{name}", "")
@@ -117,7 +120,11 @@ class _Loader:
 
 
 class _Writer:
-    """Builds one file's descriptor. `scope` is a full name in the source file, and `place` is that name in the pool."""
+    """Builds one file's descriptor.
+
+    In the methods, `scope` is the full name of a message or package in the source file. `place` is the name that it has
+    in the descriptor pool.
+    """
 
     def __init__(self, loader: _Loader, file: File, names: TypeResolver) -> None:
         self._loader, self._file, self._names = loader, file, names
@@ -141,7 +148,10 @@ class _Writer:
         return joined(self._loader.package(file), name).rstrip(".")
 
     def _types(self, owner: File | Message, messages: Any, enums: Any, place: str) -> None:
-        """Declare all types before any field, because fields need to know whether an enum was moved."""
+        """Declare the messages and enums of `owner`, without their fields.
+
+        Fields are added later, because a field needs to know whether its enum was moved to avoid a name clash.
+        """
         inner = owner.messages if isinstance(owner, File) else owner.all_messages()
         self._loader.symbols.update(joined(place, name) for name in (*top_names(owner), *(item.name for item in inner)))
         for message in inner:

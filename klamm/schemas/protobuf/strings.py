@@ -20,7 +20,7 @@ def escaped(text: str) -> str:
 def stored_string(value: str) -> str:
     """Quote a literal or bare word the way Confluent's registry stores it.
 
-    That registry reads a numeric escape as a character, not as a UTF-8 byte.
+    Unlike protoc, Confluent's registry reads a numeric escape as a character, not as a UTF-8 byte.
     """
     return '"' + _ESCAPE.sub(_unescape, without_quotes(value)).translate(_ESCAPES) + '"'
 

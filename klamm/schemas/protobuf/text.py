@@ -31,14 +31,16 @@ _SPECIAL: Final = ("default", "json_name")
 _LENGTH_MAX: Final = 1 << 25
 """The maximum length of a printed block.
 
-In deeply nested files, indentation can make the printed text a hundred times longer than the source.
+It is limited because indentation can make the printed text of a deeply nested file a hundred times longer than the
+source.
 """
 
 
 def proto_text(file: File, *, is_normal: bool = False, is_former: bool = False) -> str:
-    """Print a file. `is_normal` means that options are already sorted.
+    """Print a .proto file.
 
-    For `is_former`, see `ParsedSchema.former_text`.
+    `is_normal` means that the options are already sorted. If `is_former` is set, this prints the text that earlier
+    klamm releases stored (see `ParsedSchema.former_text`).
     """
     return _Printer(is_normal and not is_former, is_former).file(file)
 
@@ -197,6 +199,9 @@ def _indented(text: str) -> str:
 
 
 def _block(head: str, sections: Iterable[Sequence[str]]) -> str:
-    """Format a block in braces. Blank lines between sections are indented only by enclosing blocks."""
+    """Format `head` followed by a block in braces.
+
+    A blank line separates the sections. Only enclosing blocks indent that blank line, this block does not.
+    """
     body = _sections([_indented("".join(section))] for section in sections if section)
     return f"{head} {{{body}}}\n"

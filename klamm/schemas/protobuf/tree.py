@@ -30,7 +30,7 @@ SCALARS: Final = frozenset(
 )
 MAP_KEYS: Final = SCALARS - {"bytes", "double", "float"}
 MAX: Final = 536870911
-"""The highest field number, `max` in ranges."""
+"""The highest field number. The keyword `max` in a range stands for it."""
 
 
 Value: TypeAlias = "str | list[Value] | dict[str, Value]"
@@ -40,7 +40,11 @@ _NAME_PART: Final = re.compile(r"\(([^)]*)\)|([^.]+)")
 
 @dataclass(slots=True)
 class Option:
-    """An option. `name` is as written, such as `(a).b`. `tokens` is the one-line source of a list or message value."""
+    """An option.
+
+    `name` is the name as written, such as `(a).b`. If the value is a list or a message, `tokens` is its source text on
+    one line.
+    """
 
     name: str
     value: Value
@@ -52,11 +56,14 @@ class Option:
 
     @property
     def head(self) -> str:
-        """The name of the option itself: `a` of `(a).b`."""
+        """The first part of the option's name, without parentheses. For example, it is `a` for `(a).b`."""
         return self.name[1:].partition(")")[0] if self.is_custom else self.name
 
     def nested(self) -> Value:
-        """Return the value of a custom option's extension field: `{b: 1}` for `(a).b = 1`."""
+        """Return a custom option's value as the value of its whole extension field.
+
+        For example, `(a).b = 1` gives `{b: 1}`.
+        """
         value = self.value
         for extension, name in _NAME_PART.findall(self.name)[:0:-1]:
             value = {extension or name: value}
@@ -203,7 +210,8 @@ class Import(NamedTuple):
 class File:
     """A .proto file. `syntax` is empty if the file declares none, which means proto2.
 
-    `fault` is the first error that rejects a new schema but is tolerated in a stored one.
+    `fault` is the message of the first minor error in the file. Such an error rejects a new schema, but is tolerated in
+    a schema that is already stored.
     """
 
     syntax: str = ""
@@ -241,9 +249,9 @@ def as_list(value: Value) -> list[Value]:
 
 
 def merged(values: Iterable[Value]) -> Value:
-    """Merge several values of one option like Confluent's registry.
+    """Merge the values of an option that is set several times, as Confluent's registry does.
 
-    A field that occurs in more than one value becomes a list.
+    If a field occurs in more than one value, its values are collected in a list.
     """
     last: Value = {}
     fields: dict[str, list[Value]] = {}

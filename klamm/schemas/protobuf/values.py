@@ -1,8 +1,10 @@
 """Converts Protobuf values between bytes and JSON, using the protobuf library.
 
-klamm walks nested messages itself, to charge the budget and to report the path of an error. Unlike the standard JSON
-mapping, it outputs the .proto field names, 64-bit integers as numbers, and unknown fields by their number. A well-known
-type can also be given as an ordinary message, such as `{"seconds": 5}`.
+klamm walks nested messages itself, so that it can charge the work budget and report the path of an error.
+
+The output differs from the standard JSON mapping: it has the .proto field names, 64-bit integers as numbers, and
+unknown fields under their field number. In the input, a well-known type can also be given as an ordinary message, such
+as `{"seconds": 5}`.
 """
 
 from __future__ import annotations
@@ -53,7 +55,7 @@ _NUMBER: Final = attrgetter("number")
 _UNCOUNTED_BYTES: Final = 1024
 _EXAMPLE_LEVELS: Final = 4
 _FAILURES: Final = (json_format.Error, Error, ValueError, TypeError, OverflowError)
-"""What the library raises for a value that it cannot convert."""
+"""The exceptions that the protobuf library raises for a value that it cannot convert."""
 
 
 class ProtobufCodec:
@@ -105,9 +107,9 @@ def _parsed(descriptor: Descriptor, data: bytes) -> Message:
 
 
 def _count(descriptor: Descriptor, fields: Any) -> None:
-    """Charge the budget for all nested messages before the library allocates them.
+    """Charge the work budget for all nested messages before the library allocates them.
 
-    There can be very many, because an empty message takes only two bytes.
+    This is needed because a small value can have very many messages: an empty message takes only two bytes.
     """
     spend(1 + len(descriptor.fields) // 8)
     enter()
@@ -176,8 +178,9 @@ def _shown_item(field: Any, item: Any, is_readable: bool) -> Any:
 
 
 def _shown_well_known(message: Any) -> Any:
-    """Convert a well-known type to its standard JSON, or to plain fields if that would lose data (such as
-    year 10000).
+    """Convert a well-known type to its standard JSON form.
+
+    If that would lose data, as for a timestamp in the year 10000, return its fields like those of an ordinary message.
     """
     descriptor, plain = message.DESCRIPTOR, _shown_fields(message, False)
     if len(UnknownFieldSet(message)):
@@ -225,7 +228,7 @@ def _fill(message: Any, value: Any) -> None:
 
 
 def _is_plain(name: str, value: Any) -> bool:
-    """Return whether a well-known type is given as an ordinary message."""
+    """Return whether a well-known type's JSON value is an ordinary message, such as `{"seconds": 5}`."""
     if not isinstance(value, dict):
         return False
     if name == _VALUE:
@@ -338,8 +341,9 @@ def _map_key(field: Any, text: str) -> Any:
 
 
 def _scalar(field: Any, value: Any) -> Any:
-    """Convert a scalar. `json_format` is avoided because it rounds 9007199254740993.0 and skips invalid base64
-    characters.
+    """Convert a JSON value to the value of a scalar field.
+
+    The library's `json_format` is not used, because it rounds 9007199254740993.0 and skips invalid base64 characters.
     """
     kind, is_text = field.cpp_type, isinstance(value, str)
     if field.enum_type is not None:
