@@ -1,5 +1,7 @@
 """Rules of transactions that only show after several requests, with several producers, or in the stored records."""
 
+import logging
+
 import pytest
 
 from klamm.coordinators.transactions.transaction import (
@@ -152,12 +154,51 @@ def test_an_older_epoch_of_the_former_id_cannot_continue(harness):
         (TransactionState.PREPARE_COMMIT, 100, 101, False),
     ],
 )
-def test_timeouts_are_checked_again_at_the_abort(harness, state, timeout_ms, age_ms, is_aborted):
+def test_timeouts_are_checked_again_at_the_abort(harness, caplog, state, timeout_ms, age_ms, is_aborted):
     """The producer may have committed, or begun its next transaction, since the list was made."""
     shard = shard_with(harness, Transaction(500, 0, timeout_ms, state, start_ms=harness.clock.time_ms() - age_ms))
     assert shard.timed_out() == ["x"] * is_aborted
-    assert bool(shard.abort_timed_out("x").records) == is_aborted
-    assert not shard.abort_timed_out("unknown").records
+    with caplog.at_level(logging.INFO, "klamm"):
+        assert bool(shard.abort_timed_out("x").records) == is_aborted
+        assert not shard.abort_timed_out("unknown").records
+    assert caplog.messages == ["aborting the transaction of transactional id x: open for 100 ms"] * is_aborted
+
+
+@pytest.mark.parametrize("state", list(TransactionState)[:6])
+def test_an_abort_changes_only_an_ongoing_transaction(harness, state):
+    """A reset aborts every id. That must neither fence an idle producer nor reverse a prepared commit."""
+    shard = shard_with(harness, Transaction(500, 0, 100, state, frozenset([("t", 0)])))
+    written = [transaction_of(record) for record in shard.abort("x").records]
+    expected = [(TransactionState.PREPARE_ABORT, 1)] if state is TransactionState.ONGOING else []
+    assert [(each.state, each.producer_epoch) for each in written] == expected
+
+
+def test_replacing_a_state_writes_a_record_only_if_it_differs(harness):
+    old = Transaction(500, 0, 100)
+    new = old._replace(producer_epoch=7)
+    shard = shard_with(harness, old)
+    assert not shard.replace("x", old).records
+    for transactional_id in ("x", "unknown"):
+        (record,) = shard.replace(transactional_id, new).records
+        shard.apply(record)
+        assert shard.committed(transactional_id) == new
+        assert not shard.replace(transactional_id, new).records
+
+
+@pytest.mark.parametrize("client_version", [0, 2])
+def test_a_pause_lets_open_transactions_finish_and_delays_new_ones(harness, client_version):
+    busy, idle = harness.init(name="busy"), harness.init(name="idle")
+    assert harness.add(busy, name="busy", client_version=client_version) == NONE
+    harness.coordinator.is_paused = True
+    assert harness.add(idle, name="idle", client_version=client_version) == CONCURRENT
+    assert harness.add(busy, ("u", 1), name="busy", client_version=client_version) == NONE
+    busy = harness.end(busy, name="busy", client_version=client_version)
+    assert harness.markers() == [("t", 0, True), ("u", 1, True)]
+    assert harness.add(busy, name="busy", client_version=client_version) == CONCURRENT
+    assert [harness.state("busy"), harness.state("idle")] == ["CompleteCommit", "Empty"]
+    harness.coordinator.is_paused = False
+    assert harness.add(busy, name="busy", client_version=client_version) == NONE
+    assert harness.add(idle, name="idle", client_version=client_version) == NONE
 
 
 def test_an_ended_transaction_does_not_time_out(harness):
