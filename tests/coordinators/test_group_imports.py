@@ -13,7 +13,7 @@ from tests.coordinators.group_harness import GroupHarness
 
 harness = GroupHarness()
 harness.stable(harness.member())
-do_at_once(harness.coordinator.delete_share_states(["g"]))
+run_to_completion(harness.coordinator.delete_share_states(["g"]))
 harness.restart()
 print(*sys.modules)
 """
