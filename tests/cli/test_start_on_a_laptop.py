@@ -19,7 +19,6 @@ from klamm.testing.wire import WireClient
 
 MACOS = """
 import errno, fcntl, os, resource, struct, sys
-from klamm.log.disk import disk
 
 def flock(fd, how):
     # One table for flock and POSIX locks, in which the open file owns the first: Linux has that under another name.
@@ -37,7 +36,6 @@ def setrlimit(which, limits, real=resource.setrlimit):
 OFD_SETLK, fcntl.flock, os.open, resource.setrlimit = fcntl.F_OFD_SETLK, flock, without_proc, setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 del os.posix_fallocate, os.fdatasync, fcntl.F_OFD_SETLK, resource.RUSAGE_THREAD
-disk.sys = type("sys", (), {"platform": "darwin"})
 from klamm.cli.main import main
 sys.exit(main(sys.argv[1:]))
 """
