@@ -62,7 +62,7 @@ class RegistryClient:
         self._http = HttpClient(network, SimClock(client.cluster.loop), REQUEST_MS)
 
     async def ask(self, host: str, method: str, path: str, body: Any = None) -> Any:
-        """The JSON of a response with status 200. Raises NotNow."""
+        """The JSON of a response with status 200. Raises RetriableFailure."""
         content = b"" if body is None else json.dumps(body).encode()
         try:
             response = await self._http.send(host, PORT, Request(method, path, body=content)).future()

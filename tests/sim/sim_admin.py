@@ -49,7 +49,7 @@ async def create_topic(
 
 
 async def _code(client: Client, request: Any, version: int) -> int:
-    """The error code of a request that is about one thing. Raises NotNow when there is no answer."""
+    """The error code of a request that is about one thing. Raises RetriableFailure when there is no answer."""
     try:
         answer = await client.ask(client.any_broker(), request, version)
     except KafkaError as error:
@@ -83,7 +83,7 @@ class Admin:
             await self.client.rest(400)
 
     async def _change(self, what: object, request: Any, version: int, expected: set[int]) -> int:
-        """Send a change once. Whatever leaves it open makes `what` unsure for ever. Raises NotNow."""
+        """Send a change once. Whatever leaves it open makes `what` unsure for ever. Raises RetriableFailure."""
         history, era = self.client.history, self.client.history.era
         try:
             code = await _code(self.client, request, version)
@@ -134,7 +134,7 @@ class Admin:
 
 
 async def judge(client: Client, address: tuple[str, int]) -> str | None:
-    """What one broker tells of topics and settings against what was answered; the first difference. Raises NotNow."""
+    """Return the first mismatch of a broker's topics and settings with earlier responses. Raises RetriableFailure."""
     history = client.history
     try:
         answer = await client.ask(address, MetadataRequest(topics=None, allow_auto_topic_creation=False), 12)

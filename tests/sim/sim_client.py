@@ -67,7 +67,7 @@ class Client:
         return addresses[self.random.randrange(len(addresses))]
 
     async def refresh(self, topic: str) -> None:
-        """Ask somebody who leads the partitions of a topic. Raises NotNow."""
+        """Ask somebody who leads the partitions of a topic. Raises RetriableFailure."""
         try:
             row = MetadataRequest.MetadataRequestTopic(name=topic)
             answer = await self.ask(
@@ -86,7 +86,7 @@ class Client:
                     self._leaders[key] = partition.leader_id
 
     async def leader(self, key: Key) -> Address:
-        """The broker that leads a partition, as far as is known. Raises NotNow."""
+        """The broker that leads a partition, as far as is known. Raises RetriableFailure."""
         if key not in self._leaders:
             await self.refresh(key[0])
         address = self._brokers.get(self._leaders.get(key, -1))
@@ -99,7 +99,7 @@ class Client:
         self._leaders.pop(key, None)
 
     async def ask_leader(self, key: Key, address: Address, request: Message, version: int) -> Any:
-        """The answer of who is taken for the partition's leader. Raises NotNow."""
+        """The answer of who is taken for the partition's leader. Raises RetriableFailure."""
         try:
             return await self.ask(address, request, version)
         except KafkaError as error:
@@ -107,7 +107,7 @@ class Client:
             raise RetriableFailure(str(error)) from None
 
     async def coordinator(self, group: str) -> Address:
-        """The coordinator of a group. Raises NotNow."""
+        """The coordinator of a group. Raises RetriableFailure."""
         try:
             answer = await self.ask(self.any_broker(), FindCoordinatorRequest(key=group), 3)
         except KafkaError as error:
@@ -131,7 +131,7 @@ class Coordinator:
         """The metadata of the node that was asked last, when the request was sent; None if it did not run."""
 
     async def ask(self, request: Message, version: int) -> Any:
-        """The response. Raises NotNow."""
+        """The response. Raises RetriableFailure."""
         client = self._client
         try:
             if self._address is None:

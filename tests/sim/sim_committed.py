@@ -12,7 +12,7 @@ from tests.sim.sim_history import Key
 
 
 async def _fetch(client: Client, key: Key, offset: int, isolation_level: int, max_wait_ms: int = 200) -> Any:
-    """One partition of a Fetch response. Raises NotNow."""
+    """One partition of a Fetch response. Raises RetriableFailure."""
     topic = FetchRequest.FetchTopic
     address = await client.leader(key)
     part = topic.FetchPartition(
@@ -48,7 +48,7 @@ class CommittedReader:
                 await self.client.rest()
 
     async def read(self) -> Any:
-        """Read on. Raises NotNow."""
+        """Read on. Raises RetriableFailure."""
         found = await _fetch(self.client, self.key, self.offset, 1, self.max_wait_ms)
         starts = sorted((a.first_offset, a.producer_id) for a in found.aborted_transactions or ())
         aborted: set[int] = set()
@@ -66,7 +66,7 @@ class CommittedReader:
 
 
 async def committed_rows(client: Client, key: Key) -> dict[int, bytes] | None:
-    """What the markers of a whole partition commit; None while a transaction is open. Raises NotNow."""
+    """What the markers of a whole partition commit; None while a transaction is open. Raises RetriableFailure."""
     open_: dict[int, dict[int, bytes]] = {}
     rows: dict[int, bytes] = {}
     offset = 0

@@ -36,7 +36,7 @@ _ELSEWHERE: Final = {
 
 
 async def fetch(client: Client, key: Key, offset: int, max_wait_ms: int = 300) -> list[tuple[int, bytes]]:
-    """Records from an offset on, taken note of in the ledger. Raises NotNow."""
+    """Records from an offset on, taken note of in the ledger. Raises RetriableFailure."""
     era = client.history.era
     topic = FetchRequest.FetchTopic
     address = await client.leader(key)
@@ -83,7 +83,7 @@ class OutOfRange(RetriableFailure):
 
 
 async def log_end(client: Client, key: Key) -> int:
-    """The end of a partition, as its leader tells it. Raises NotNow."""
+    """The end of a partition, as its leader tells it. Raises RetriableFailure."""
     era = client.history.era
     topic = ListOffsetsRequest.ListOffsetsTopic
     address = await client.leader(key)
@@ -121,7 +121,7 @@ async def read_on(client: Client, key: Key) -> None:
 
 
 async def read_all(client: Client, key: Key) -> list[tuple[int, bytes]]:
-    """The whole partition, up to the end that its leader tells. Raises NotNow."""
+    """The whole partition, up to the end that its leader tells. Raises RetriableFailure."""
     end, rows = await log_end(client, key), []
     while (offset := rows[-1][0] + 1 if rows else 0) < end:
         more = await fetch(client, key, offset)
@@ -164,7 +164,7 @@ class Member:
             raise RetriableFailure(errors.name_of(code))
 
     async def _join(self, address: Any) -> list[Key]:
-        """Become a member of the next generation; the partitions that are this one's. Raises NotNow."""
+        """Become a member of the next generation; the partitions that are this one's. Raises RetriableFailure."""
         topics = sorted({topic for topic, _ in self.keys})
         metadata = b"\x00\x00" + ConsumerProtocolSubscription(topics=topics).encode(0)
         row = JoinGroupRequest.JoinGroupRequestProtocol(name="range", metadata=metadata)

@@ -74,7 +74,7 @@ class ConsumerMembership(Partitions):
         return self.member_id, self.epoch
 
     async def poll(self) -> None:
-        """Give up and take over partitions, as the last response has them. Raises NotNow before the first."""
+        """Give up and take over partitions, as the last response has them. Raises RetriableFailure before the first."""
         if self._is_fenced:
             self.drop()
             self._target, self.epoch, self._is_fenced, self._is_known = set(), 0, False, False
@@ -174,7 +174,7 @@ class ClassicMembership(Member, Partitions):
         return None, -1
 
     async def poll(self) -> None:
-        """Stay in the group, or join it. Raises NotNow."""
+        """Stay in the group, or join it. Raises RetriableFailure."""
         try:
             if self._address is not None:
                 await self._heartbeat()

@@ -42,8 +42,8 @@ async def committed_offsets(
 ) -> dict[Key, int]:
     """The offsets from which `member` continues; None: those that are visible, also while others are pending.
 
-    Raises NotNow. A coordinator that is cut off responds with old offsets until it knows that it is replaced, as in
-    Kafka. Members do not meet that, as they have joined there.
+    Raises RetriableFailure. A coordinator that is cut off responds with old offsets until it knows that it is
+    replaced, as in Kafka. Members do not meet that, as they have joined there.
     """
     least = {key: ledger.least(key, is_stable=member is not None) for key in keys}
     rows = OffsetFetchRequest.OffsetFetchRequestGroup
@@ -149,7 +149,7 @@ class Processor:
             self._note("continues from", positions)
 
     async def _process(self) -> bool:
-        """One transaction, if there is anything to read. Raises NotNow and Lost."""
+        """One transaction, if there is anything to read. Raises RetriableFailure and SessionLost."""
         inputs: dict[Key, list[bytes]] = {}
         offsets = {}
         positions = self._membership.positions
@@ -196,7 +196,7 @@ class Processor:
         await self._session.end(transaction, commit=commit)
 
     async def _commit_offsets(self, offsets: dict[Key, int]) -> bool:
-        """Whether the group accepts them from this member. Raises Lost."""
+        """Whether the group accepts them from this member. Raises SessionLost."""
         session, membership = self._session, self._membership
         await session.add_group(self.group)
         producer_id, epoch = session.producer or (-1, -1)

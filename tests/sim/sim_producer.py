@@ -131,7 +131,7 @@ class Producer:
         self._sequence += count
 
     async def _send(self) -> None:
-        """Send all that waits, in order, and take note of what comes back. Raises NotNow if some is to be repeated."""
+        """Send the waiting batches in order, and record the results. Raises RetriableFailure if one needs a retry."""
         client, era = self.client, self.client.history.era
         address = await client.leader(self.key)
         batches = list(self._waiting)

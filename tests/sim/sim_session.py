@@ -85,7 +85,7 @@ class Session:
             self.producer, self._sequences = (producer_id, epoch), {}
 
     async def write(self, transaction: Transaction, key: Key, values: list[bytes]) -> None:
-        """Append records in the transaction. Raises Lost."""
+        """Append records in the transaction. Raises SessionLost."""
         if not self.is_new and key not in transaction.values:
             await self._add(key)
         transaction.values.setdefault(key, []).extend(values)
@@ -108,7 +108,7 @@ class Session:
         self.check("add", code)
 
     async def add_group(self, group: str) -> None:
-        """AddOffsetsToTxn, which new clients leave to the broker. Raises Lost."""
+        """AddOffsetsToTxn, which new clients leave to the broker. Raises SessionLost."""
         if self.is_new:
             return
         producer_id, epoch = self.producer or (-1, -1)
@@ -145,7 +145,7 @@ class Session:
         self.check("produce", code)
 
     async def end(self, transaction: Transaction, *, commit: bool) -> None:
-        """Commit or abort, and set the transaction's outcome. Raises Lost."""
+        """Commit or abort, and set the transaction's outcome. Raises SessionLost."""
         producer_id, epoch = self.producer or (-1, -1)
         request = EndTxnRequest(
             transactional_id=self.name, producer_id=producer_id, producer_epoch=epoch, committed=commit

@@ -87,7 +87,7 @@ class ShareMember:
             self._keys = [(self.topic, index) for row in rows for index in row.partitions]
 
     async def _ask(self, address: Address, request: Any) -> Any:
-        """A request within the session with a broker. Raises NotNow, and ends the session."""
+        """A request within the session with a broker. Raises RetriableFailure, and ends the session."""
         epoch = request.share_session_epoch = self._sessions.get(address, 0)
         try:
             response = await self.client.ask(address, request, 1)
@@ -101,7 +101,7 @@ class ShareMember:
         return response
 
     async def _work(self, key: Key) -> None:
-        """Acquire some records and acknowledge them. Raises NotNow."""
+        """Acquire some records and acknowledge them. Raises RetriableFailure."""
         address, asked_ms = await self.client.leader(key), self.client.cluster.loop.now_ms
         topic = ShareFetchRequest.FetchTopic
         request = ShareFetchRequest(
