@@ -125,3 +125,37 @@ def test_a_coordinator_cannot_append_for_a_fenced_producer(harness: Any) -> None
             log, harness.batch(producer_id=1, producer_epoch=2, base_sequence=1), origin=validation.COORDINATOR
         )
     assert (refused.value.code, log.next_offset) == (errors.INVALID_PRODUCER_EPOCH, 1)
+
+
+def refusal(harness: Any, log: Any, batch: memoryview, origin: int) -> int:
+    """Return the error code of an append, and check that the append has changed nothing."""
+    before = state(log)
+    with pytest.raises(KafkaError) as raised:
+        harness.append(log, batch, origin=origin)
+    assert state(log) == before
+    return raised.value.code
+
+
+def test_a_batch_of_a_coordinator_must_fit_max_message_bytes(harness: Any) -> None:
+    batch = harness.batch(size=1000)
+    log = harness.open({"max.message.bytes": len(batch)})
+    harness.append(log, batch, origin=validation.COORDINATOR)
+    assert refusal(harness, log, harness.batch(size=1001), validation.COORDINATOR) == errors.MESSAGE_TOO_LARGE
+
+
+def test_a_batch_of_a_coordinator_gets_the_log_append_time(harness: Any) -> None:
+    log = harness.open({"message.timestamp.type": "LogAppendTime"})
+    harness.append(log, harness.batch(timestamp=5), origin=validation.COORDINATOR)
+    assert log.active_segment.max_timestamp == harness.clock.time_ms()
+
+
+def test_a_batch_of_a_raft_leader_must_not_have_offset_gaps(harness: Any) -> None:
+    batch = memoryview(bytearray(records.build_batch([Record(0, 0, b"k", b"v"), Record(2, 0, b"k", b"v")])))
+    assert refusal(harness, harness.open(), batch, validation.RAFT_LEADER) == errors.INVALID_RECORD
+
+
+@pytest.mark.parametrize("origin", [validation.CLIENT, validation.COORDINATOR])
+def test_a_producer_cannot_write_outside_its_open_transaction(harness: Any, origin: int) -> None:
+    log, producer = harness.open(), {"producer_id": 1, "producer_epoch": 0}
+    harness.append(log, harness.batch(**producer, base_sequence=0, transactional=True))
+    assert refusal(harness, log, harness.batch(**producer, base_sequence=1), origin) == errors.INVALID_TXN_STATE

@@ -42,6 +42,7 @@ FIVE = [(0, n * 2, 2) for n in range(1, 7)]  # six batches of two: sequences 2 t
     [
         ([], (0, 0, 1), None),
         ([], (3, 17, 2), None),  # unknown producers may start with any number
+        ([(-1, 0, 5)], (0, 17, 2), None),  # so may producers whose epoch is unknown
         ([(0, 0, 5)], (0, 5, 1), None),
         ([(0, 0, 5)], (0, 6, 1), ("error", OOO)),
         ([(0, 0, 5)], (0, 4, 1), ("error", OOO)),  # within the last batch, but not the same batch
