@@ -89,6 +89,8 @@ def pytest_sessionfinish(session: pytest.Session):
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or hasattr(session.config, "workerinput") or session.exitstatus != pytest.ExitCode.OK:
         return
+    if session.config.getoption("--collect-only"):  # no test has run, but a module can be skipped while it is imported
+        return
     if reporter.stats.get("skipped") and not any(map(reporter.stats.get, ("passed", "xfailed", "xpassed"))):
         reporter.write_line("\nall tests were skipped, so nothing was checked; -rs shows the reasons", red=True)
         session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED

@@ -46,6 +46,12 @@ def test_a_run_that_skips_everything_fails(tmp_path):
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED and "nothing was checked" in done.stdout
 
 
+def test_collecting_passes_although_a_module_is_skipped(tmp_path):
+    (tmp_path / "test_skipped_module.py").write_text("import pytest\npytest.skip(allow_module_level=True)")
+    done = run_pytest(tmp_path, "def test_collected(): pass", "--collect-only")
+    assert done.returncode == pytest.ExitCode.OK and "1 skipped" in done.stdout, done.stdout
+
+
 @pytest.mark.parametrize(
     ("module", "option"),
     [
