@@ -41,7 +41,7 @@ _FIGURES: Final = {
     "start_acknowledged_s": "startup to the first acknowledged record",
     "start_group_s": "startup to the first record of a new group",
     "rest_resident_mb": "resident memory when idle",
-    "group_resident_mb": "resident memory after the first record of a group",
+    "group_resident_mb": "resident memory after a consumer group has read its first record",
     "loaded_resident_mb": "resident memory after the load",
     "tiny_per_s": "requests with one record, 32 connections",
     "tiny_cpu_us": "broker CPU per request in that benchmark",

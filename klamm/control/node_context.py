@@ -24,7 +24,7 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 CLIENT_ID: Final = "klamm-node-control"
-"""The client id of the requests that controls send.
+"""The client id in the requests that the control API sends, for example during `reset`.
 
 The broker treats requests with this id as its own, and so applies no fault rules to them.
 """

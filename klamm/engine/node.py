@@ -108,7 +108,7 @@ class KafkaNode:
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Start the JVM, and wait until it serves. Raises NodeEnded if it exits first."""
+        """Start the JVM, and wait until it serves. Raises NodeExited if it exits first."""
         process = self._process = self._process or _Process(self.planned, self.machine)
         if self.ended.done():
             self.ended = asyncio.get_running_loop().create_future()

@@ -1,8 +1,8 @@
 """Runs a node as a child process: `NodeProcess` is the parent's side, and `main` is the child's.
 
 The first line on the child's standard input is its plan as JSON, because a command line would show passwords to all
-users. Later lines are the commands `leave`, `stop` and `call` (run a function of a control). The child also stops when
-the pipe closes, so it exits with its parent.
+users. Later lines are the commands `leave`, `stop` and `call`. `call` runs a function inside the node for the control
+API, for example during `reset`. The child also stops when the pipe closes, so it exits with its parent.
 
 The child writes the events `serving`, `left`, `result` and `handed-over` to its standard output, and logs to its
 standard error.
@@ -75,8 +75,9 @@ class NodeProcess:
         self._numbers, self._calls = itertools.count(), dict[int, asyncio.Future[Any]]()
 
     async def start(self) -> None:
-        """Start the child, and wait until it serves. Raises NodeEnded or OSError. After a cancellation, call `stop` or
-        `kill`.
+        """Start the child, and wait until it serves. Raises NodeExited or OSError.
+
+        After a cancellation, call `stop` or `kill`.
         """
         if self.ended.done():
             self.ended = self._loop.create_future()

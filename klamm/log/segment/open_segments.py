@@ -32,8 +32,8 @@ class OpenSegments:
         self.may_map = True
         """Whether reads may return views of mapped files.
 
-        It is False if the event loop itself copies the data that it sends. If the disk could not read a mapped page,
-        that copy would kill the process.
+        This is False without uvloop, because asyncio's event loop copies outgoing data inside the process. If the disk
+        failed to read a mapped page during that copy, SIGBUS would kill the process.
         """
         self._of_thread = threading.local()
 

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 SILENCE_MS: Final = 50
 """How long the favoured client, which may exceed the memory limit, can stay silent before another is favoured."""
 GIVE_UP_MS: Final = 1000
-"""How long the favoured client, which may exceed the memory limit, can stay silent before it is disconnected.
+"""How long a client that was allowed to exceed the memory limit can send nothing before it is disconnected.
 
-This applies only if the extra memory allowance is used up, and the client's request has grown since the client became
-favoured.
+The client is disconnected only if it has sent more of its request since it was allowed to, and all requests together
+use at least `limit_bytes + excess_bytes`.
 """
 READ_BYTES: Final = 65536
 """The number of bytes that a connection reads at a time while memory is short."""

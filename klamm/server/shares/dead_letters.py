@@ -72,7 +72,7 @@ class DeadLetter(NamedTuple):
 
 
 class DeadLetters:
-    """Writes to the dead-letter topics of all share groups on this broker's partitions."""
+    """Writes dead letters for the partitions that this broker leads. All share groups use the same instance."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
