@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
 
 from klamm.kproto import apis
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
@@ -24,6 +27,7 @@ MEMBER_APIS: Final = frozenset(
         apis.STREAMS_GROUP_HEARTBEAT,
     }
 )  # fmt: skip
+MEMBERSHIP_APIS: Final = MEMBER_APIS | {apis.LEAVE_GROUP}
 _USUAL_INTERVAL_MS: Final = 3000
 """The default heartbeat interval of classic members in all common clients."""
 _LATE_MS: Final = 1000
@@ -45,11 +49,64 @@ class _LastRequest(NamedTuple):
     client_id: str | None
 
 
+class MemberConnections:
+    """The connections of group members at one broker, and which of them are fenced (see `rollback/commit_fence.py`).
+
+    For a Kafka broker, the proxy in front of the broker records them.
+    """
+
+    def __init__(self) -> None:
+        self._groups = WeakKeyDictionary[object, dict[str, bool]]()
+        """Connection -> group id -> whether the member is fenced: it was expelled, and has not rejoined."""
+        self._expelled: Collection[MemberKey] = ()
+        """The expelled members. Their ids identify a member that has reconnected."""
+
+    @property
+    def may_be_fenced(self) -> bool:
+        """Whether any connection is fenced, or will be if an expelled member reconnects."""
+        return bool(self._expelled) or any(True in groups.values() for groups in self._groups.values())
+
+    def is_fenced(self, connection: object, group_id: str) -> bool:
+        return self._groups.get(connection, {}).get(group_id, False)
+
+    def groups_of(self, connection: object) -> list[str]:
+        """Return the groups of the connection's members, including fenced members."""
+        return list(self._groups.get(connection, ()))
+
+    def fence(self, connection: object, group_ids: Iterable[str]) -> None:
+        self._groups[connection] = dict.fromkeys(group_ids, True)
+
+    def fence_all(self, expelled: Collection[MemberKey]) -> None:
+        """Fence the connections of all members, and any connection on which a member in `expelled` appears later."""
+        self._expelled = expelled
+        for connection in list(self._groups):
+            self.fence(connection, self.groups_of(connection))
+
+    def fence_if_expelled(self, connection: object, request: Any) -> None:
+        """Fence a new connection if the request has the id of an expelled member.
+
+        The id does not count on the connection of a current member, because a KIP-848 member rejoins with its old id.
+        """
+        if (request.group_id, request.member_id) in self._expelled:
+            self._groups.setdefault(connection, {}).setdefault(request.group_id, True)
+
+    def note(self, connection: object, api_key: int, request: Any, *, has_failed: bool) -> None:
+        """Record the outcome of a request of one of the `MEMBERSHIP_APIS`, or of a failed OffsetCommit."""
+        if has_failed:
+            self.fence_if_expelled(connection, request)
+        elif api_key != apis.LEAVE_GROUP and getattr(request, "member_epoch", 0) >= 0:
+            self._groups.setdefault(connection, {})[request.group_id] = False
+        elif not self.is_fenced(connection, request.group_id):
+            # A client that has left may assign partitions manually, and then commits with generation -1.
+            self._groups.get(connection, {}).pop(request.group_id, None)
+
+
 class MemberTracker:
     """A request `Observer` that records the joins and heartbeats of group members."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._clock = broker, broker.clock
+        self.connections = MemberConnections()
         self._heard: dict[MemberKey, _LastRequest] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: dict[MemberKey, float] = {}
@@ -150,17 +207,23 @@ class MemberTracker:
         return sorted({*self._unaware, *self._refused})
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in MEMBER_APIS
+        return context.api_key in MEMBERSHIP_APIS
 
     def began(self, call: RequestCall) -> None:
-        if call.connection is not None:
+        if call.connection is not None and call.context.api_key != apis.LEAVE_GROUP:
             self._pending[call.connection] = call  # the member is not known before the request is decoded
 
     def ended(self, call: RequestCall, response: Message | None) -> None:
-        if call.connection is not None:
+        if call.connection is not None and call.context.api_key != apis.LEAVE_GROUP:
             self._pending.pop(call.connection, None)
         request: Any = call.request
         if request is None or call.connection is None:
+            return
+        error_code = getattr(response, "error_code", 0)
+        self.connections.note(
+            call.connection, call.context.api_key, request, has_failed=response is None or error_code != 0
+        )
+        if call.context.api_key == apis.LEAVE_GROUP:
             return
         now_ms = self._clock.monotonic_ms()
         member = request.group_id, getattr(response, "member_id", None) or request.member_id
@@ -171,7 +234,7 @@ class MemberTracker:
         has_left = getattr(request, "member_epoch", 0) < 0
         self._heard[member] = _LastRequest(call.connection, now_ms, interval_ms, has_left, call.context.client_id)
         if self._unaware or self._refused:
-            self._note_return(call.context, request, getattr(response, "error_code", 0))
+            self._note_return(call.context, request, error_code)
         if len(self._heard) + len(self._pending) > self._kept_max:
             self._pending = {each: call for each, call in self._pending.items() if each.is_open}
             recent_ms = now_ms - 100 * _USUAL_INTERVAL_MS

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
-from klamm.control.member_tracker import MEMBER_APIS, MemberKey
+from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.control.report import failure_row
+from klamm.control.rollback.commit_fence import rejection_of
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
 from klamm.kproto import apis
@@ -64,6 +65,7 @@ class FaultProxy:
         """Group id -> the last time that a member received an assignment."""
         self.generations: dict[str, int] = {}
         self.consumers = ConsumerNotes()
+        self.member_connections = MemberConnections()
         self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
         """Share group -> the partitions that it has fetched."""
         self.auto_created: defaultdict[int, set[str]] = defaultdict(set)
@@ -129,6 +131,8 @@ class FaultProxy:
                 self._fetches[link.id] = exchange.client_id or "", partitions, exchange.sent_ms
         elif exchange.api_key == apis.METADATA and (request := exchange.decoded_request()) is not None:
             self._note_metadata(link, request)
+        elif exchange.api_key == apis.OFFSET_COMMIT and (request := exchange.decoded_request()) is not None:
+            self._check_commit(link, exchange, request)
         for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
             misses = near if rule.api_keys is None or exchange.api_key in rule.api_keys else others
             if not rule.matched and len(misses) < _MISSES_MAX:
@@ -144,7 +148,10 @@ class FaultProxy:
             response = exchange.response()
             if exchange.api_key in NOTED_APIS:
                 self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
-            if has_errors(response):
+            has_failed = has_errors(response)
+            if exchange.api_key in MEMBERSHIP_APIS or (has_failed and exchange.api_key == apis.OFFSET_COMMIT):
+                self.member_connections.note(link, exchange.api_key, exchange.request(), has_failed=has_failed)
+            if has_failed:
                 self._note_failure(link, exchange, response)
             elif exchange.api_key in MEMBER_APIS:
                 self._note_member(link, exchange.api_key, exchange.request(), response)
@@ -152,6 +159,11 @@ class FaultProxy:
                 request: Any = exchange.request()
                 items = items_of(self._faults.rules.sessions.whole(link.id, request), self._names)
                 self.shared[request.group_id].update((each.topic or "", each.partition or 0) for each in items)
+
+    def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
+        """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""
+        if (rejection := rejection_of(self.member_connections, link, request)) is not None:
+            exchange.rule, exchange.item_errors = rejection, None
 
     def _note_metadata(self, link: WatchedLink, request: Any) -> None:
         if request.allow_auto_topic_creation:

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlledNode
     from klamm.control.consumers import ConsumerNotes
     from klamm.control.engine_interface import ReportRow
+    from klamm.control.member_tracker import MemberKey
     from klamm.engine.fault_proxy import FaultProxy
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response
@@ -291,6 +292,9 @@ class KafkaNodeContext(Engine):
         members = [each for each in group.members if fnmatchcase(each.client_id or "", client_id)]
         yield from self.run(remove_members(group, members))
         return [{"member_id": each.member_id, "client_id": each.client_id} for each in members]
+
+    def fence_commits(self, expelled: Collection[MemberKey]) -> None:
+        self._fault_proxy.member_connections.fence_all(expelled)
 
     # -- fault rules, the report and the control port --
 

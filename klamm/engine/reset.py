@@ -12,6 +12,7 @@ from klamm.client.operation import FindCoordinators, Operation, Send, check
 from klamm.control.baseline import restore_features
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
+from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.reset import held_for_members
@@ -91,9 +92,10 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
     baseline, seed = cluster.singleton(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
-    expelled: dict[str, int] = {}
+    expelled: dict[str, list[str]] = {}
     async with released_at_exit(call):
         await hold_requests(call, None)
+        await fence_commits(call, ())  # the proxy checks a commit when it arrives, not when the pause ends
         for forget in list(cluster.on_reset.values()):
             await forget(call)
         await call.wait_for_metadata()
@@ -111,11 +113,12 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> resu
             await _run(call, partial(_create_topics, again))
             await call.wait_for_metadata()
         await _run(call, partial(_dissolve_groups, expelled))
+        await fence_commits(call, [(group_id, each) for group_id, ids in expelled.items() for each in ids])
         await hold_requests(call, held_for_members(seed))
         # As with klamm, a member that has not rejoined by this deadline is assumed to be gone or not polling.
         deadline_ms = cluster.clock.monotonic_ms() + _REJOIN_MS
         await _run(call, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
-        await _run(call, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
+        await _run(call, partial(_delete_unused, [group_id for group_id, ids in expelled.items() if ids]))
         if seed.records:
             await create_seed(seed._replace(topics=()), call)
     return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
@@ -245,8 +248,8 @@ def _create_topics(counts: Mapping[str, int]) -> Operation[None]:
                 raise
 
 
-def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
-    """Remove the members of each group that is not in `expelled` yet, and store the group's member count in `expelled`.
+def _dissolve_groups(expelled: dict[str, list[str]]) -> Operation[None]:
+    """Remove the members of each group that is not in `expelled` yet, and store the group's member ids in `expelled`.
 
     Empty groups are deleted. A group that had members is not deleted yet, because a KIP-848 consumer treats
     GROUP_ID_NOT_FOUND in a heartbeat response as fatal. The group's offsets have already been deleted with their
@@ -259,7 +262,7 @@ def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
                 yield from remove_members(group, group.members)
                 if not group.members:
                     yield from groups.delete_group(group.group_id)
-                expelled[listed.group_id] = len(group.members)
+                expelled[listed.group_id] = [member.member_id for member in group.members]
 
 
 def _delete_unused(group_ids: Collection[str]) -> Operation[None]:
@@ -278,14 +281,14 @@ def _unless_gone_or_in_use() -> Iterator[None]:
             raise
 
 
-def _check_back(expelled: Mapping[str, int]) -> Operation[None]:
+def _check_back(expelled: Mapping[str, Collection[str]]) -> Operation[None]:
     """Raise NotYet until the expelled members have rejoined.
 
     The reset waits for this because the members keep reading from their old positions until they rejoin.
     """
-    for group_id, count in expelled.items():
+    for group_id, member_ids in expelled.items():
         members: list[groups.Member] = []
         with contextlib.suppress(KafkaError):
-            members = (yield from groups.describe_group(group_id)).members if count else []
-        if len(members) < count:
+            members = (yield from groups.describe_group(group_id)).members if member_ids else []
+        if len(members) < len(member_ids):
             raise NotYet(f"a member of group {group_id} has not joined again since it was expelled")

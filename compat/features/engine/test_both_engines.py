@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager
 from urllib.request import urlopen
 
 import pytest
-from aiokafka import AIOKafkaConsumer
+from aiokafka import AIOKafkaConsumer, TopicPartition
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
 from compat.harness.waiting import wait_until
@@ -263,6 +263,20 @@ def test_a_data_directory_passes_between_the_engines(tmp_path):
 def test_an_invalid_setting_fails_the_start(engine):
     with pytest.raises(ClusterError, match=r"num\.partition\b"):
         Cluster(engine=engine, config={"num.partition": 2}).start()
+
+
+async def test_an_expelled_member_does_not_commit_its_old_position(cluster):
+    """aiokafka commits with generation -1 before it rejoins."""
+    options = {"group_id": "a", "auto_offset_reset": "earliest", "heartbeat_interval_ms": 300, "fetch_max_wait_ms": 50}
+    options["auto_commit_interval_ms"] = 600_000  # so that no later commit replaces that one
+    partition = TopicPartition("orders", 0)
+    assert send(cluster.client_config, "orders", b"old", partition=0) == []
+    async with AIOKafkaConsumer("orders", bootstrap_servers=cluster.bootstrap_servers, **options) as consumer:
+        await consumer.getone()
+        consumer.pause(*consumer.assignment())  # so that no OFFSET_OUT_OF_RANGE resets the position
+        assert await consumer.getmany(timeout_ms=300) == {}  # meanwhile, the last fetch completes
+        await cluster.aio.reset()
+        assert await consumer.committed(partition) is None
 
 
 def test_consumers_get_the_records_of_each_next_test(engine):

@@ -12,12 +12,13 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.errors import NotYet
+from klamm.control.rollback.commit_fence import enforce_fence, member_connections
 from klamm.runtime.network import can_outlive_listener, kept_open
 from klamm.server.network.request_counts import is_node
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from klamm.control.call import ControlCall
     from klamm.server.broker import Broker
@@ -40,8 +41,11 @@ class ClientConnections(contextlib.ExitStack):
     def __init__(self) -> None:
         super().__init__()
         self._paused: set[Connection] = set()
-        self._detached: list[tuple[int, str, asyncio.Transport]] = []
-        """The node id, listener name and transport of each connection that is detached and not yet attached."""
+        self._detached: list[tuple[int, str, asyncio.Transport, list[str]]] = []
+        """The connections that are detached and not yet attached.
+
+        Each has a node id, a listener name, a transport, and the groups in which its client was a member.
+        """
         self.callback(self._release)
 
     async def pause(self, call: ControlCall, brokers: Iterable[Broker]) -> None:
@@ -71,19 +75,26 @@ class ClientConnections(contextlib.ExitStack):
         for listener in broker.listeners.all:
             for connection in listener.connections:
                 if connection in self._paused and (transport := connection.detach()) is not None:
-                    self._detached.append((broker.node_id, listener.name, transport))
+                    group_ids = member_connections(broker).groups_of(connection)
+                    self._detached.append((broker.node_id, listener.name, transport, group_ids))
         # Close the others only when the nodes are back: kafka-python's poll raises if a connection is refused.
         self.enter_context(kept_open(filter(None, (each.transport for _, each in broker.listeners.connections()))))
 
-    def attach(self, brokers: Iterable[Broker]) -> None:
-        """Give each detached connection to the listener with the same name, if the restored broker has it."""
+    def attach(self, brokers: Collection[Broker]) -> None:
+        """Give each detached connection to the listener with the same name, if the restored broker has it.
+
+        The connections of group members stay fenced (see `rollback/commit_fence.py`).
+        """
+        members = {broker.node_id: member_connections(broker) for broker in brokers}
         listeners = {(broker.node_id, each.name): each for broker in brokers for each in broker.listeners.all}
         detached, self._detached = self._detached, []
-        for node_id, name, transport in detached:
+        for node_id, name, transport, group_ids in detached:
             if (node_id, name) in listeners and not transport.is_closing():
-                listeners[node_id, name].adopt(transport)
+                members[node_id].fence(listeners[node_id, name].adopt(transport), group_ids)
             else:
                 transport.abort()
+        for broker in brokers:
+            enforce_fence(broker)
 
     def _release(self) -> None:
         self.attach(())

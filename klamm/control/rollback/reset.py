@@ -19,9 +19,10 @@ from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
-from klamm.control.member_tracker import SILENCE_MS, MemberTracker
+from klamm.control.member_tracker import SILENCE_MS, MemberKey, MemberTracker
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
+from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
@@ -104,7 +105,9 @@ def held_for_members(seed: Seed) -> list[int]:
 async def _replace_state(call: ControlCall, seed: Seed) -> tuple[set[str], set[str]]:
     """Replace topics, groups and schemas. Returns the names of the deleted topics and groups."""
     deleted_topics, deleted_groups = await _replace_topics(call, seed), set[str]()
-    await call.retry(partial(_dissolve_groups, call, deleted_groups))
+    expelled: set[MemberKey] = set()
+    await call.retry(partial(_dissolve_groups, call, deleted_groups, expelled))
+    await fence_commits(call, expelled)
     await create_seed(Seed(schemas=seed.schemas), call)
     return deleted_topics, deleted_groups
 
@@ -133,16 +136,19 @@ async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
     return deleted
 
 
-async def _dissolve_groups(call: ControlCall, done: set[str]) -> None:
+async def _dissolve_groups(call: ControlCall, done: set[str], expelled: set[MemberKey]) -> None:
     """Expel the members of all groups and delete the groups, skipping the groups in `done`.
+
+    The groups are added to `done`, and their members to `expelled`.
 
     A retry must not process a group twice, because members that have already rejoined belong to the next test.
     """
     for node in call.brokers:
-        has_members = await call.run_on(node, _groups)
+        members = await call.run_on(node, _groups)
         # Tell all brokers, because the coordinator can move before the next heartbeat.
-        await call.run_on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
-        for group_id in has_members:
+        await call.run_on_brokers(_note_dissolved, [group_id for group_id, ids in members.items() if ids])
+        expelled.update((group_id, each) for group_id in members.keys() - done for each in members[group_id])
+        for group_id in members:
             if group_id not in done:
                 await call.run_on(node, _dissolve, group_id)
                 done.add(group_id)
@@ -171,12 +177,12 @@ def _note_dissolved(context: NodeContext, group_ids: list[str]) -> None:
     context.broker.groups.dissolved.update(group_ids)
 
 
-def _groups(context: NodeContext) -> dict[str, bool]:
-    """Return, for each group of this broker, whether it has members."""
+def _groups(context: NodeContext) -> dict[str, list[str]]:
+    """Return the member ids of each group of this broker."""
     runtime = context.broker.groups.runtime
     if runtime.is_loading:
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
-    return {group_id: not group.is_empty for shard in runtime.shards for group_id, group in shard.groups.items()}
+    return {group_id: list(group.members) for shard in runtime.shards for group_id, group in shard.groups.items()}
 
 
 def _dissolve(context: NodeContext, group_id: str) -> Work[None]:

@@ -23,6 +23,7 @@ from klamm.control.groups import commit, remove_members
 from klamm.control.member_tracker import MEMBER_APIS, SILENCE_MS, MemberKey, MemberTracker
 from klamm.control.node_context import NodeContext, check_loaded
 from klamm.control.replicas import await_replication, positions
+from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.rollback.sequences import ByTopic, carry_over
 from klamm.control.topics import DeletedTopics
@@ -186,6 +187,12 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 
 
 # -- members --
+
+
+async def fence_members(call: ControlCall) -> None:
+    """Reject the commits of the current members from now on, also on the restored brokers, until they have rejoined."""
+    members = await call.cluster.run_on_running_brokers(group_timers.members)
+    await fence_commits(call, [member for of_broker in members for member in of_broker])
 
 
 class FormerMembers:

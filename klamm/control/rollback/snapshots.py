@@ -122,6 +122,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
                     await call.uninterrupted(_start_stopped(call, stopped))
                 await _await_no_transaction(call, nodes)
                 members = await restore_fixups.FormerMembers.of(call)
+                await restore_fixups.fence_members(call)
                 await reserve_schema_ids(call)
                 known = await call.uninterrupted(replace_nodes())
         rejoined = await members.await_aware(call)

@@ -110,6 +110,7 @@ class BrokerFaults:
         """
         self._holds_changed = Reply[None]()
         self._has_had_rules = False
+        self._commit_rule: Callable[[Connection, Message], Rule | None] | None = None
 
     @property
     def rules(self) -> list[Rule]:
@@ -138,6 +139,11 @@ class BrokerFaults:
             del self._holds[reason]
             self._wake_held()
 
+    def check_commits(self, rule_for: Callable[[Connection, Message], Rule | None]) -> None:
+        """Pass each further OffsetCommit to `rule_for`. A rule that it returns applies instead of all others."""
+        self._commit_rule = rule_for
+        self._publish()
+
     def _wake_held(self) -> None:
         changed, self._holds_changed = self._holds_changed, Reply()
         self._publish()
@@ -155,7 +161,8 @@ class BrokerFaults:
 
     def _publish(self) -> None:
         """Replace the broker's policies object, which invalidates the cached results of `may_match`."""
-        self.broker.change_policies(faults=self if self._has_had_rules or self._holds else None)
+        is_needed = self._has_had_rules or self._holds or self._commit_rule is not None
+        self.broker.change_policies(faults=self if is_needed else None)
 
     def may_match(self, context: RequestContext) -> bool:
         """Return whether a fault rule or a pause may affect requests with this header.
@@ -164,6 +171,7 @@ class BrokerFaults:
         """
         header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
         is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
+        is_needed |= context.api_key == apis.OFFSET_COMMIT and self._commit_rule is not None
         for rule, state in self._states.items():
             if rule.matches_header(*header):
                 is_needed = True
@@ -203,6 +211,9 @@ class BrokerFaults:
         if connection in self.lost:
             raise ProtocolError("a fault rule has closed the connection")
         request = _Request(context.api_key, context.api_version, context.client_id, message)
+        rule_for = self._commit_rule if request.api_key == apis.OFFSET_COMMIT else None
+        if rule_for is not None and connection is not None and (rejection := rule_for(connection, message)):
+            return InjectedFault(self, [rejection], request, None, connection)
         match = self._rules.match(context.connection_id, request, self.broker.node_id)
         for rule in match.missed:
             if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:

@@ -117,13 +117,14 @@ class Listener:
         self._quotas.accepted(self.name)
         return connection
 
-    def adopt(self, transport: asyncio.Transport) -> None:
+    def adopt(self, transport: asyncio.Transport) -> Connection:
         """Take over an open connection that an earlier node in this process released with `Connection.detach`."""
         connection = self._connection()
         transport.set_protocol(connection)
         connection.connection_made(transport)
         if connection.is_open:
             transport.resume_reading()
+        return connection
 
     def opened(self, connection: Connection) -> bool:
         """Check a new connection against the limits, and return False if it must be closed.

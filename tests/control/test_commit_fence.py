@@ -1,0 +1,106 @@
+"""A member that `reset` or `restore` has expelled cannot commit its old position with generation -1."""
+
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from klamm.kproto import errors
+from klamm.testing import Cluster
+from tests.control.test_advance import CONFIG, world_of
+from tests.control.timer_scenarios import ask, join
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(topics=["t"], config=CONFIG) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def world(cluster):
+    with world_of(cluster) as world:
+        world.name = "t"
+        yield world
+
+
+@pytest.fixture(params=["reset", "restore"])
+def roll_back(request, cluster):
+    return cluster.reset if request.param == "reset" else partial(cluster.restore, cluster.snapshot())
+
+
+def commit(wire, member_id="", generation=-1, group="t"):
+    """Commit offset 1, and return the name of the error code."""
+    rows = [{"name": "t", "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
+    identity = {"group_id": group, "member_id": member_id, "generation_id_or_member_epoch": generation}
+    return errors.name_of(ask(wire, "OffsetCommit", 8, **identity, topics=rows).topics[0].partitions[0].error_code)
+
+
+def await_coordinator(world):
+    world.reconnect()
+    wire = world.connect(world.coordinator())
+    wait_until(lambda: commit(wire, "nobody", 1) in ("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION"))
+
+
+def leave(member):
+    assert not ask(member.wire, "LeaveGroup", 1, group_id="t", member_id=member.id).error_code
+
+
+@pytest.mark.parametrize("kind", ["classic", "consumer"])
+def test_an_expelled_member_cannot_commit_during_or_after_the_control(world, roll_back, kind):
+    (member,) = join(world, kind, 1)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(roll_back)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        assert commit(member.wire) == "UNKNOWN_MEMBER_ID"
+        member.beat()  # a restore does not see a heartbeat that it has paused, and would wait for another
+        running.result(30)
+    assert commit(member.wire) == commit(member.wire, member.id) == "UNKNOWN_MEMBER_ID"
+    assert not world.has_offset()
+
+    assert commit(member.wire, group="other") == "NONE"
+    world.commit()  # as an admin client
+    assert world.has_offset()
+
+
+@pytest.mark.parametrize("notices_by", ["heartbeat", "commit"])
+def test_an_expelled_member_is_recognized_on_a_new_connection(cluster, world, roll_back, notices_by):
+    (member,) = join(world, "classic", 1)
+    member.wire.close()
+    roll_back()
+    roll_back()
+    cluster.nodes[1].restart()
+    await_coordinator(world)
+    member.wire = world.connect(world.coordinator())
+    refusal = member.beat() if notices_by == "heartbeat" else commit(member.wire, member.id, member.epoch)
+    assert refusal != "NONE"
+    assert commit(member.wire) == "UNKNOWN_MEMBER_ID"
+    assert not world.has_offset()
+
+
+def test_a_member_that_was_expelled_just_before_the_control_cannot_commit(cluster, world, roll_back):
+    (member,) = join(world, "classic", 1)
+    cluster.expel("t")
+    assert member.beat() == "UNKNOWN_MEMBER_ID"
+    roll_back()
+    await_coordinator(world)
+    assert commit(member.wire) == "UNKNOWN_MEMBER_ID"
+
+
+def test_a_member_that_has_rejoined_or_left_can_commit(world, roll_back):
+    (member,) = join(world, "classic", 1)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(roll_back)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        member.id = ""
+        member.begin_join()
+        member.end_join()
+        assert member.sync() == "NONE"
+        running.result(30)
+    assert commit(member.wire, member.id, member.epoch) == "NONE"
+    leave(member)
+    assert commit(member.wire) == "NONE"
+    roll_back()
+    await_coordinator(world)
+    assert commit(member.wire) == "NONE"
