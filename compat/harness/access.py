@@ -7,6 +7,7 @@ import secrets
 import ssl
 from typing import Final, NamedTuple
 
+from compat.harness.bounded_wire import BoundedWire
 from klamm.client.sasl_login import SCRAM_HASHES, scram_proof
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
@@ -28,9 +29,9 @@ class Access(NamedTuple):
 OPEN: Final = Access()
 
 
-def connect(bootstrap: str, timeout_s: float, client_id: str, access: Access = OPEN) -> WireClient:
+def connect(bootstrap: str, timeout_s: float, client_id: str, access: Access = OPEN) -> BoundedWire:
     """A connection that has authenticated. Raises PermissionError when the broker refuses the credentials."""
-    wire = WireClient(bootstrap, timeout_s, client_id, access.tls)
+    wire = BoundedWire(bootstrap, timeout_s, client_id, access.tls)
     try:
         if access.mechanism:
             _authenticate(wire, access)
@@ -62,7 +63,10 @@ def _scram(wire: WireClient, access: Access) -> None:
     name = access.username.replace("=", "=3D").replace(",", "=2C")
     first = f"n={name},r={secrets.token_urlsafe(24)}"
     challenge = _say(wire, f"n,,{first}".encode()).decode()
-    proof, signature = scram_proof(SCRAM[access.mechanism], access.password, first, challenge)
-    final = dict(part.split("=", 1) for part in _say(wire, proof.encode()).decode().split(","))
+    try:
+        proof, signature = scram_proof(SCRAM[access.mechanism], access.password, first, challenge)
+        final = dict(part.split("=", 1) for part in _say(wire, proof.encode()).decode().split(","))
+    except (KeyError, ValueError):
+        raise PermissionError("SASL: the broker sent a malformed SCRAM message") from None
     if not hmac.compare_digest(final.get("v", ""), signature):
         raise PermissionError("SASL: the broker does not know the password either")

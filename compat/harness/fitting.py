@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from klamm.kproto.schema import Field, Struct
@@ -26,3 +27,15 @@ def _fit_inside(field: Field, version: int, value: Any) -> Any:
     if field.array:
         return [fit(field.struct, version, **item) for item in value]
     return fit(field.struct, version, **value)
+
+
+def is_same_shape(cls: type[Struct], version: int, other: int, values: Mapping[str, Any]) -> bool:
+    """Return whether `values`, which were written for `version`, mean the same request in the version `other`.
+
+    They do not if the API has replaced a field. For example, FindCoordinator has `key` up to version 3 and
+    `coordinator_keys` after it, so a request that sets only one of them cannot cross that boundary.
+    """
+    fields = [field for field in cls.__schema__.fields if field.array or field.type == "string"]
+    loses = any(field.exists_in(version) and not field.exists_in(other) and values.get(field.name) for field in fields)
+    gains = (field for field in fields if field.exists_in(other) and not field.exists_in(version))
+    return not (loses and any(field.name not in values for field in gains))

@@ -17,6 +17,7 @@ from compat.harness.kafka_jars import MissingTool
 from compat.harness.ports import free_port
 from compat.harness.releases import RELEASES, ContainerTarget, ReleaseTarget
 from compat.harness.targets import KAFKA_DEFAULTS, KafkaTarget, KlammTarget, Target
+from klamm.engine.container import engine_is_missing
 
 NEWEST: Final = "4.4"
 PROVIDERS: Final = ("auto", "jars", "containers")
@@ -80,9 +81,22 @@ def make(
     raise ValueError(f"{name!r} is neither {', '.join(names())} nor HOST:PORT")
 
 
+def _has_java() -> bool:
+    return bool(shutil.which("java") and shutil.which("mvn"))
+
+
+def why_no_kafka() -> str:
+    """Return the reason if real Kafka cannot be started on this machine, or else ""."""
+    if _has_java() or not (why := engine_is_missing()):
+        return ""
+    return f"a live Kafka needs either Java and Maven on the path, or a container ({why})"
+
+
 def _kafka(release: str, settings: Mapping[str, str], provider: str) -> OwnedTarget:
     if provider == "auto":
-        provider = "jars" if shutil.which("java") and shutil.which("mvn") else "containers"
+        if why := why_no_kafka():
+            raise MissingTool(why)
+        provider = "jars" if _has_java() else "containers"
     if provider == "containers":
         return ContainerTarget(RELEASES[release], settings)
     if missing := [program for program in ("java", "mvn") if shutil.which(program) is None]:

@@ -7,8 +7,9 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from compat.kit.differential.card import Card
-from compat.kit.differential.run import Step
-from compat.kit.pairs import Pair, Served
+from compat.kit.differential.plan import Served
+from compat.kit.differential.step import Step
+from compat.kit.pairs import Pair
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.proxy.normalize import Json
@@ -22,7 +23,7 @@ class Errors:
 
     def add(self, steps: Iterable[Step]) -> None:
         for step in steps:
-            if codes := set(_codes(step.outcome)):
+            if codes := set(error_codes_in(step.outcome)):
                 self._codes[step.api] |= codes
 
     def as_json(self) -> dict[str, list[str]]:
@@ -30,16 +31,17 @@ class Errors:
         return {api: [errors.name_of(code) for code in sorted(codes)] for api, codes in sorted(self._codes.items())}
 
 
-def _codes(outcome: Json) -> Iterator[int]:
+def error_codes_in(outcome: Json) -> Iterator[int]:
+    """Yield all error codes in a normalized response, including zeros."""
     if isinstance(outcome, dict):
         for name, value in outcome.items():
             if name.lower().endswith("errorcode") and isinstance(value, int):
                 yield value
             else:
-                yield from _codes(value)
+                yield from error_codes_in(value)
     elif isinstance(outcome, list):
         for item in outcome:
-            yield from _codes(item)
+            yield from error_codes_in(item)
 
 
 def coverage(pair: Pair, card: Card) -> dict[str, Any]:

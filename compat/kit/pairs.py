@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Final, NamedTuple
 
 from compat.harness import providers
@@ -14,9 +14,10 @@ from compat.harness.external import ExternalTarget
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import ProcessTarget
 from compat.kit import users
-from compat.kit.differential.run import ON_CONTROLLER, Plan
+from compat.kit.differential.plan import RECORDED_TOKEN, TIMEOUT_S, Plan, Served
+from compat.kit.differential.recorded import RECORDED, RecordedKafka
+from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.guard.rules import Guard, new_prefix
-from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 SETTINGS: Final[Mapping[str, str]] = {
     # Both create the internal topics with as few partitions as will do.
@@ -44,30 +45,37 @@ KINDS: Final[Mapping[str, Mapping[str, str]]] = {
 """The settings of special brokers: they look after their logs several times a second, have an authorizer, or limit the
 size of classic groups. Clients of their usual listener may do everything."""
 
-Served = Mapping[int, range]
-"""API key -> the versions that a broker says it serves."""
+Reference = OwnedTarget | RecordedKafka
 
 
 class Pair(NamedTuple):
-    """Two running brokers; differences are those of `left` from `right`."""
+    """The tested server, `left`, and the reference, `right`."""
 
     left: OwnedTarget
-    right: OwnedTarget
+    right: Reference
     served: Mapping[str, tuple[Served, Served]]
-    """Listener ("" or ON_CONTROLLER) -> what left and right say they serve there."""
+    """The versions that `left` and `right` advertise, by listener ("" or ON_CONTROLLER)."""
+    timeout_s: float = TIMEOUT_S
 
     def plan(self, *, is_short: bool = False) -> Plan:
-        """Ask for what both serve. Names get a token of the run where a broker has a past."""
+        """Return the plan for one pass over the cases. Each plan has a new token, unless both servers are new."""
         external = _external(self.left, self.right)
         prefix = next((target.server.guard.prefix for target in external if target.server.guard), "")
-        token = f"{prefix or new_prefix()}{next(_plans)}-" if external else ""
-        return Plan(_common(*self.served[""]), _common(*self.served[ON_CONTROLLER]), is_short, token, prefix)
+        is_recorded = isinstance(self.right, RecordedKafka)
+        token = f"{prefix or new_prefix()}{next(_plans) % 10}-" if external else RECORDED_TOKEN if is_recorded else ""
+        (brokers, reference), (controllers, reference_controllers) = self.served[""], self.served[ON_CONTROLLER]
+        plan = Plan(token=token, prefix=prefix, timeout_s=self.timeout_s)
+        if is_recorded:
+            accepted = _common(brokers, reference), _common(controllers, reference_controllers)
+            return plan._replace(served=reference, served_by_controllers=reference_controllers, accepted=accepted)
+        served, by_controllers = _common(brokers, reference), _common(controllers, reference_controllers)
+        return plan._replace(served=served, served_by_controllers=by_controllers, is_short=is_short)
 
 
 _plans = itertools.count()
 
 
-def _external(*targets: OwnedTarget) -> list[ExternalTarget]:
+def _external(*targets: Reference) -> list[ExternalTarget]:
     return [target for target in targets if isinstance(target, ExternalTarget)]
 
 
@@ -87,6 +95,7 @@ class PairSpec(NamedTuple):
     provider: str = "auto"
     access: Access = OPEN
     is_disposable: bool = False
+    timeout_s: float = TIMEOUT_S
 
     def make(self, name: str, settings: Mapping[str, str]) -> OwnedTarget:
         """One of the two, not started yet."""
@@ -101,54 +110,60 @@ class PairSpec(NamedTuple):
         return ":" in self.left + self.right
 
 
-def serves(target: OwnedTarget, listener: str = "") -> Served:
-    """What a running broker, or its controller, advertises; nothing where that is not known."""
+def serves(target: Reference, listener: str = "") -> Served:
+    """Return the versions that a running broker or its controller advertises. A foreign controller is not asked."""
+    if isinstance(target, RecordedKafka):
+        return target.serves(listener)
     access = target.access if isinstance(target, ExternalTarget) else OPEN
     if listener and isinstance(target, ExternalTarget):
         return {}
     address = f"127.0.0.1:{target.controller_port}" if listener else target.bootstrap
     with connect(address, 30.0, "compat", access) as wire:
-        answer = wire.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
-    return {row.api_key: range(row.min_version, row.max_version + 1) for row in answer.api_keys}
+        return {key: range(low, high + 1) for key, (low, high) in wire.versions().items()}
 
 
-def pair_of(left: OwnedTarget, right: OwnedTarget) -> Pair:
-    """Two brokers that run, with what they serve. Raises RuntimeError if one creates no topics."""
+def pair_of(left: OwnedTarget, right: Reference, timeout_s: float = TIMEOUT_S) -> Pair:
+    """Ask two running servers what they support. Raises RuntimeError if the owner of one forbids new topics."""
     guarded = [target.server for target in _external(left, right) if target.server.guard]
     if len(guarded) == 2 and guarded[0].guard:
         guarded[1].guard = Guard(guarded[0].guard.prefix)  # both get the same names
     for target in _external(left, right):
-        target.find_placement()
+        target.probe_topics(timeout_s)
     served = {listener: (serves(left, listener), serves(right, listener)) for listener in ("", ON_CONTROLLER)}
-    return Pair(left, right, served)
+    return Pair(left, right, served, timeout_s)
 
 
 @contextmanager
 def running(
     wanted: PairSpec, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
 ) -> Iterator[Pair]:
-    """Both brokers, from their start to their end. `ends` takes up who did not end well, in place of an exception."""
-    left, right = wanted.make(wanted.left, settings), wanted.make(wanted.right, settings)
-    with started(left, right, ends) as pair:
+    """Start both servers, and remove them afterwards. If `ends` is given, it gets the errors of their shutdown."""
+    left = wanted.make(wanted.left, settings)
+    try:
+        right = RecordedKafka() if wanted.right == RECORDED else wanted.make(wanted.right, settings)
+    except BaseException:
+        left.remove()
+        raise
+    with started(left, right, ends, wanted.timeout_s) as pair:
         yield pair
 
 
 @contextmanager
-def started(left: OwnedTarget, right: OwnedTarget, ends: dict[str, str] | None = None) -> Iterator[Pair]:
-    """As `running`, with two targets that have not been started."""
-    try:
+def started(
+    left: OwnedTarget, right: Reference, ends: dict[str, str] | None = None, timeout_s: float = TIMEOUT_S
+) -> Iterator[Pair]:
+    """Like `running`, for two targets that exist but have not been started."""
+    targets = [left] if isinstance(right, RecordedKafka) else [left, right]
+    with ExitStack() as stack:
+        for target in reversed(targets):
+            stack.callback(target.remove)
         with ThreadPoolExecutor(2) as pool:
-            list(pool.map(lambda target: target.start(), (left, right)))
-        yield pair_of(left, right)
-        for target in (left, right):
+            list(pool.map(lambda target: target.start(), targets))
+        yield pair_of(left, right, timeout_s)
+        for target in targets:
             try:
                 target.stop()
             except RuntimeError as error:
                 if ends is None:
                     raise
                 ends[f"the end of {target.name}"] = str(error)
-    finally:
-        try:
-            left.remove()
-        finally:
-            right.remove()

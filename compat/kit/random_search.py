@@ -13,12 +13,16 @@ from compat.kit.differential.cases.groups import create_internal_topics
 from compat.kit.differential.comparing import Difference, compare, describe, place
 from compat.kit.differential.drawing import NAMES, Draws, Pools, is_ambiguous, lowest, smaller
 from compat.kit.differential.known import explanation
-from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step, fit
+from compat.kit.differential.plan import Plan
+from compat.kit.differential.recorded import RecordedKafka
+from compat.kit.differential.run import CaseEnded, NotServed, Run, fit
+from compat.kit.differential.step import Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
 from compat.kit.running import without_skipped
 from klamm.kproto.catalog import message_class
+from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
 from klamm.proxy.normalize import normal_form
 
@@ -40,6 +44,7 @@ class _Search:
         self._request: type[Message] = message_class(f"{api}Request")
         self.versions = plan.versions(self._request, low=lowest(api, self._request.__schema__.key))
         self._pool = pool
+        assert not isinstance(pair.right, RecordedKafka)
         self._sides = list(pool.map(lambda target: _side(target, self.case, api, plan), (pair.left, pair.right)))
 
     def ask(self, version: int, draws: Draws) -> tuple[Step, Step] | None:
@@ -58,8 +63,10 @@ class _Search:
         note = normal_form(fit(self._request, version, **values), version, run.names)
         try:
             run.ask(self._request, version, str(note), **values)
-        except UnsuitableServer as error:
+        except (UnsuitableServer, NotServed) as error:
             run.record(self._api, version, str(note), Skipped(str(error)))
+        except CaseEnded:
+            pass  # the server was silent, which the last step says
         return run.steps[-1]
 
     def differences(self, version: int, draws: Draws) -> list[Difference]:
@@ -123,7 +130,7 @@ def search(
             note(f"random requests: {api}")
             try:
                 one = _Search(pair, api, plan, pool)
-            except (NotServed, Refused, UnsuitableServer) as error:
+            except (NotServed, Refused, RuntimeError, OSError, ProtocolError, IndexError) as error:
                 card.add(f"random_requests.{api} (seed {seed})", [], [], str(error))
                 continue
             shrunk = 0

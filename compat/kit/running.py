@@ -1,71 +1,116 @@
-"""Runs each case on two brokers concurrently, and compares the results."""
+"""Runs one case on the tested server and on the reference, and compares the steps field by field."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from itertools import takewhile
 from typing import NamedTuple
 
 from compat.harness.external import ExternalTarget
 from compat.harness.providers import OwnedTarget
 from compat.kit.differential.cases import CaseFunction
+from compat.kit.differential.cases.groups import coordinator, create_internal_topics
+from compat.kit.differential.cases.transactions import begin
 from compat.kit.differential.comparing import Difference, compare
-from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step
+from compat.kit.differential.plan import Plan
+from compat.kit.differential.recorded import RecordedKafka
+from compat.kit.differential.run import CaseEnded, NotServed, Run
+from compat.kit.differential.step import STOPPED, Skipped, Step
 from compat.kit.guard.client import UnsuitableServer
 from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
 
-STOPPED = "stopped"
-"""The API of a step that says why a case could not go on."""
+Steps = tuple[list[Step], str]
+"""The steps of a case on one server, and the reason if it ended early."""
 
 
 class CaseResult(NamedTuple):
-    """One case on both brokers."""
+    """One case on both servers. `left` and `right` have the steps that neither server has skipped."""
 
     name: str
     left: list[Step]
     right: list[Step]
     differences: list[Difference]
     cut: str
-    """Why the case ended early: what it needs is not served, or cannot be done from outside; "" when it did not."""
+    """Why the case ended early, for example because it needs an API that is not advertised. Otherwise it is ""."""
     seconds: float
     skipped: Counter[str]
-    """Reason -> the number of steps that were not taken."""
+    """The number of skipped steps for each reason."""
+    all_steps: tuple[list[Step], list[Step]] = ([], [])
+    """The steps of both servers, including the skipped ones."""
 
     @property
     def broken(self) -> str:
-        """What stopped the case on the right broker, whose answers a case is written for."""
-        return next((f"{step.note}: {step.outcome}" for step in self.right if step.api == STOPPED), "")
+        """The exception that stopped the case on the reference, for whose responses the case is written."""
+        return next((step.note for step in self.right if step.api == STOPPED), "")
+
+
+def load_coordinators(run: Run) -> None:
+    """Make a new broker create its internal topics and load all of their partitions."""
+    create_internal_topics(run)
+    for _ in range(3):  # consecutive names are in different partitions
+        coordinator(run, run.new_name("group"))
+    for _ in range(3):
+        begin(run)
+
+
+def warm_up(pair: Pair) -> None:
+    """Prepare the servers so that a case's responses do not depend on which cases have run before it."""
+    plan = pair.plan()
+    for target in (pair.left, pair.right):
+        if not isinstance(target, RecordedKafka):
+            is_foreign = isinstance(target, ExternalTarget)  # it would keep the transactional ids for days
+            steps_on(target, "start", create_internal_topics if is_foreign else load_coordinators, plan)
 
 
 def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> CaseResult:
-    """One case on both brokers at the same time."""
+    """Run a case on both servers concurrently, or on the tested one if the reference is a recording."""
     began = time.monotonic()
     with ThreadPoolExecutor(2) as pool:
         try:
-            (left, left_cut), (right, right_cut) = pool.map(
-                lambda target: steps_on(target, name, function, plan), (pair.left, pair.right)
-            )
+            (left, left_cut), (right, right_cut) = _on_both(pool, pair, name, function, plan)
         except KeyboardInterrupt:
             for target in (pair.left, pair.right):
                 if isinstance(target, ExternalTarget) and target.server.guard:
                     target.server.guard.is_closed = True  # the case ends at its next request
             raise
-    cut = left_cut or right_cut
-    reasons = [step.outcome.reason for step in right if isinstance(step.outcome, Skipped)]
-    if reasons and right[-1].api == STOPPED:
-        cut, right = cut or f"it depends on a skipped step: {reasons[-1]}", right[:-1]
+    all_steps, cut = (left, right), left_cut or right_cut
     if cut:
-        # What was asked until then is comparable.
-        shared = min(len(left), len(right))
+        shared = min(len(left), len(right))  # what was asked until then is comparable
         left, right = left[:shared], right[:shared]
     left, right, skipped = without_skipped(left, right)
-    return CaseResult(name, left, right, compare(name, left, right), cut, time.monotonic() - began, skipped)
+    return CaseResult(name, left, right, compare(name, left, right), cut, time.monotonic() - began, skipped, all_steps)
+
+
+def _on_both(
+    pool: ThreadPoolExecutor, pair: Pair, name: str, function: CaseFunction, plan: Plan
+) -> tuple[Steps, Steps]:
+    if not isinstance(pair.right, RecordedKafka):
+        left, right = (pool.submit(steps_on, target, name, function, plan) for target in (pair.left, pair.right))
+        return left.result(), as_reference(*right.result(), has_all_versions=plan.served == pair.served[""][1])
+    recorded, cut = pair.right.steps(name, is_guarded=bool(plan.prefix))
+    if all(isinstance(step.outcome, Skipped) for step in recorded):
+        return (recorded, cut), (recorded, cut)
+    if cut:
+        plan = plan._replace(last_step=min(len(recorded), plan.last_step or len(recorded)))
+    return pool.submit(steps_on, pair.left, name, function, plan).result(), (recorded, cut)
+
+
+def as_reference(steps: list[Step], cut: str, *, has_all_versions: bool = True) -> Steps:
+    """Count an exception on the reference as an early end, if the case could not send what it was written for."""
+    before = list(takewhile(lambda step: step.api != STOPPED, steps))
+    if len(before) < len(steps):
+        if reasons := [step.outcome.reason for step in before if isinstance(step.outcome, Skipped)]:
+            return before, f"it depends on a skipped step: {reasons[-1]}"
+        if not has_all_versions:
+            return before, "it needs API versions that are not advertised by both servers"
+    return steps, cut
 
 
 def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], list[Step], Counter[str]]:
-    """The steps that neither broker has skipped, and the number of the others by reason."""
+    """Return the steps that neither server has skipped, and the number of the others for each reason."""
     reasons = {
         at: step.outcome.reason
         for steps in (right, left)
@@ -76,18 +121,22 @@ def without_skipped(left: list[Step], right: list[Step]) -> tuple[list[Step], li
     return left, right, Counter(reasons.values())
 
 
-def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> tuple[list[Step], str]:
-    """The steps of a case on one broker, and why it ended early."""
+def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan) -> Steps:
+    """Run a case on one server. An exception in the case becomes its last step."""
     run = Run(target, name, plan)
     run.names.requested = set()  # what other cases or the server's owner have made must not count
     cut = ""
     try:
         function(run)
+    except CaseEnded:
+        pass
     except (NotServed, UnsuitableServer, Refused) as error:
         cut = str(error)
     except Exception as error:
-        # An answer that a case cannot go on with shows as a step of its own.
-        run.record(STOPPED, 0, type(error).__name__, str(error))
+        if run.missing_api:
+            cut = f"{run.missing_api} is not advertised by both servers"
+        else:
+            run.record_stop(error)
     finally:
         run.close()
-    return run.steps, cut
+    return run.steps[: plan.last_step or None], cut

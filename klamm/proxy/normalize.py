@@ -47,7 +47,7 @@ UNORDERED = {
     "DeleteGroups": ("results",),
     "ListOffsets": ("topics", "partitions"),
     "OffsetForLeaderEpoch": ("topics", "partitions"),
-    "ConsumerGroupDescribe": ("groups", "members", "topicPartitions", "partitions"),
+    "ConsumerGroupDescribe": ("groups", "members", "subscribedTopicNames", "topicPartitions", "partitions"),
     "ConsumerGroupHeartbeat": ("topicPartitions", "partitions"),
     "StreamsGroupDescribe": (
         "groups",
@@ -64,7 +64,7 @@ UNORDERED = {
     "AlterShareGroupOffsets": ("responses", "partitions"),
     "DeleteShareGroupOffsets": ("responses",),
     "DescribeShareGroupOffsets": ("topics", "partitions"),
-    "ShareGroupDescribe": ("groups", "members", "topicPartitions", "partitions"),
+    "ShareGroupDescribe": ("groups", "members", "subscribedTopicNames", "topicPartitions", "partitions"),
     "ShareGroupHeartbeat": ("topicPartitions", "partitions"),
     "JoinGroup": ("members",),
     "Produce": ("responses", "partitionResponses"),
@@ -191,6 +191,7 @@ class NormalizedNames:
 
         If they are tracked, normalized lists of topics and groups omit those that no request has named.
         """
+        self.member_owners: dict[str, str] = {}
         self._case = case
         self._named: dict[tuple[str, object], str] = {}
         self._count: dict[str, int] = {}
@@ -223,6 +224,11 @@ class NormalizedNames:
     def call(self, kind: str, value: object, name: str) -> None:
         """Give a value a fixed variable name instead of a number."""
         self._named[kind, value] = f"<{kind} {name}>"
+
+    def add_member(self, member_id: str, owner: str) -> None:
+        """Make `member_id` a variable even if it lacks Kafka's format, which is the owner's id and a UUID."""
+        if not _MEMBER.fullmatch(member_id):
+            self.member_owners[member_id] = owner
 
     def in_text(self, words: str) -> str:
         """Replace this broker's ids, ports, directories and times in a message with variables."""
@@ -309,8 +315,10 @@ def _topic_id(value: str, names: NormalizedNames) -> str:
 
 
 def _member(value: str | None, names: NormalizedNames) -> str | None:
-    match = _MEMBER.fullmatch(value) if value else None
-    return names.name(f"member of {match[1]}", value) if match else value
+    if not value:
+        return value
+    owner = match[1] if (match := _MEMBER.fullmatch(value)) else names.member_owners.get(value)
+    return value if owner is None else names.name(f"member of {owner}", value)
 
 
 def _node(value: Json, names: NormalizedNames) -> Json:

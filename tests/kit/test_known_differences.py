@@ -6,7 +6,7 @@ import pytest
 
 from compat.kit.differential.comparing import Difference
 from compat.kit.differential.known import KNOWN, alternatives, explanation
-from compat.kit.differential.run import Step
+from compat.kit.differential.step import Step
 from compat.kit.differential.texts import TextCard
 from compat.kit.pages import DOCS, anchor
 from klamm.proxy.normalize import NormalizedNames

@@ -12,7 +12,7 @@ from typing import Any
 
 from compat.kit.differential.comparing import Difference, describe, what
 from compat.kit.differential.known import KNOWN, Known, Place, explanation
-from compat.kit.differential.run import Step
+from compat.kit.differential.step import Step
 from compat.kit.differential.texts import TextCard
 
 VERDICTS = ("equal", "explained", "unexplained")
@@ -33,10 +33,12 @@ class Card:
         self._kinds: dict[str, Counter[str]] = defaultdict(Counter)
 
     def add(self, name: str, steps: Sequence[Step], differences: Sequence[Difference],
-            cut: str = "", skipped: Mapping[str, int] | None = None) -> list[Difference]:  # fmt: skip
+            cut: str = "", skipped: Mapping[str, int] | None = None,
+            more: Mapping[str, Any] | None = None) -> list[Difference]:  # fmt: skip
         """Count one case, and return its unexplained differences.
 
-        `cut`: why it ended early. `skipped`: reason -> the number of steps that were not taken.
+        `cut` is the reason if the case ended early, and `skipped` has the number of steps that were not taken for each
+        reason. The entries of `more` are added to the case's row, unless they are empty.
         """
         self.cases += 1
         verdicts = ["equal"] * len(steps)
@@ -63,7 +65,7 @@ class Card:
             row["skipped"] = dict(skipped)
         if unexplained:
             row["differences"] = describe(unexplained)[:_LINES_A_CASE]
-        self._by_case.append(row)
+        self._by_case.append(row | {key: value for key, value in (more or {}).items() if value})
         return unexplained
 
     def total(self, verdict: str) -> int:
@@ -93,6 +95,7 @@ class Card:
             "answers": sum(map(self.total, VERDICTS)),
             **{verdict: self.total(verdict) for verdict in VERDICTS},
             "skipped": sum(sum(row.get("skipped", {}).values()) for row in self._by_case),
+            "not_counted": sum(sum(row.get("not_counted", {}).values()) for row in self._by_case),
             "api_versions": rows,
             "by_case": self._by_case,
             "differing": {api: dict(kinds.most_common(_KINDS_AN_API)) for api, kinds in sorted(self._kinds.items())},

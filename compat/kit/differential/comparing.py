@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from compat.kit.differential.run import Step
+from compat.kit.differential.step import Step
 from klamm.proxy.comparison import ABSENT, short, walk
 from klamm.proxy.normalize import Json
 
@@ -66,5 +66,6 @@ def compare(case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Diff
         if a is None or b is None or a[:3] != b[:3]:
             found.append(Difference(*where, "", (a and [*a[:4]]) or ABSENT, (b and [*b[:4]]) or ABSENT))
             break
-        found += [Difference(*where, *difference) for difference in walk("", a.outcome, b.outcome)]
+        if a.outcome != b.outcome:
+            found += [Difference(*where, *difference) for difference in walk("", a.outcome, b.outcome)]
     return found

@@ -12,7 +12,7 @@ from functools import cache
 from typing import NamedTuple
 
 from compat.kit.differential.comparing import Difference, place
-from compat.kit.differential.run import SILENT
+from compat.kit.differential.step import SILENT
 from klamm.proxy.comparison import ABSENT
 from klamm.proxy.normalize import ZERO_ID
 

@@ -1,4 +1,4 @@
-"""Records Kafka's responses for all cases, so that klamm can be compared with them without Java.
+"""Records Kafka's responses for all cases, so that a server can be compared with them without Java.
 
 python -m compat.differential.recording              # record the cases that are new or changed
 python -m compat.differential.recording 'fetch.*'    # record these again
@@ -10,29 +10,25 @@ import argparse
 import json
 import lzma
 import sys
-import time
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from fnmatch import fnmatchcase
-from functools import cache
 from typing import Any, Final
 
-from compat.harness.kafka_jars import ROOT, MissingTool
+from compat.harness.kafka_jars import MissingTool
 from compat.harness.providers import OwnedTarget
 from compat.kit import pairs
 from compat.kit.differential.cases import SPECIAL, all_cases
-from compat.kit.differential.cases.groups import coordinator, create_internal_topics
-from compat.kit.differential.cases.transactions import begin
-from compat.kit.differential.comparing import Difference, compare, describe
+from compat.kit.differential.comparing import Difference, describe
 from compat.kit.differential.fingerprint import fingerprint
-from compat.kit.differential.run import ON_CONTROLLER, WHOLE, Plan, Run, Step
-from compat.kit.running import STOPPED, CaseResult, steps_on
+from compat.kit.differential.plan import RECORDED_PREFIX, RECORDED_TOKEN, WHOLE, Plan
+from compat.kit.differential.recorded import ADVERTISED, FOLDER, SUFFIX, RecordedKafka, as_row, module_of, recordings_of
+from compat.kit.differential.step import ON_CONTROLLER, STOPPED
+from compat.kit.running import CaseResult, as_reference, load_coordinators, run_case, steps_on
 from klamm.kproto.release import KAFKA_VERSION
 
-FOLDER: Final = ROOT / "tests" / "data" / "kafka_responses"
 COMMAND: Final = "python -m compat.differential.recording"
-_SUFFIX: Final = ".json.xz"
 
 
 class Outdated(Exception):
@@ -54,16 +50,8 @@ class Brokers:
             target.start()
             self._running[kind] = target
             # Responses must not depend on which cases have run before.
-            steps_on(target, "start", _load_coordinators, WHOLE)
+            steps_on(target, "start", load_coordinators, WHOLE)
         return self._running[kind]
-
-
-def _load_coordinators(run: Run) -> None:
-    create_internal_topics(run)
-    for _ in range(3):  # consecutive names are in different partitions
-        coordinator(run, run.new_name("group"))
-    for _ in range(3):
-        begin(run)
 
 
 @contextmanager
@@ -73,30 +61,18 @@ def brokers(name: str) -> Iterator[Brokers]:
         yield Brokers(name, stack)
 
 
-@cache
-def _of_module(module: str) -> dict[str, Any]:
-    """Case -> its recording."""
-    path = FOLDER / f"{module}{_SUFFIX}"
-    return json.loads(lzma.decompress(path.read_bytes())) if path.exists() else {}
-
-
-def _module(case: str) -> str:
-    return case.partition(".")[0]
-
-
 def outdated() -> list[str]:
     """The cases that have no recording of their present source, by the present release of Kafka."""
     return [name for name, function in all_cases().items() if _origin(name) != [KAFKA_VERSION, fingerprint(function)]]
 
 
 def _origin(case: str) -> list[str]:
-    recorded = _of_module(_module(case)).get(case, {})
+    recorded = recordings_of(module_of(case)).get(case, {})
     return [recorded.get("kafka"), recorded.get("source")]
 
 
-def _plan(served: Mapping[str, Sequence[Sequence[int]]]) -> Plan:
-    by_brokers, by_controllers = ({key: range(*span) for key, *span in served[at]} for at in ("", ON_CONTROLLER))
-    return Plan(by_brokers, by_controllers)
+def _plan(target: OwnedTarget) -> Plan:
+    return Plan(pairs.serves(target), pairs.serves(target, ON_CONTROLLER), token=RECORDED_TOKEN)
 
 
 def replay(klamm: Brokers, case: str) -> CaseResult:
@@ -104,12 +80,8 @@ def replay(klamm: Brokers, case: str) -> CaseResult:
     function = all_cases()[case]
     if _origin(case) != [KAFKA_VERSION, fingerprint(function)]:
         raise Outdated(f"{case} is new or changed; record Kafka's responses with `{COMMAND}`")
-    recorded = _of_module(_module(case))[case]
-    target = klamm.for_case(case)
-    began = time.monotonic()
-    steps, cut = steps_on(target, case, function, _plan(recorded["served"]))
-    left, right = ([Step(*row) for row in rows] for rows in (json.loads(json.dumps(steps)), recorded["steps"]))
-    return CaseResult(case, left, right, compare(case, left, right), cut, time.monotonic() - began, Counter())
+    pair = pairs.pair_of(klamm.for_case(case), RecordedKafka())
+    return run_case(pair, case, function, pair.plan())
 
 
 def failure(case: str, unexplained: Sequence[Difference]) -> str:
@@ -119,29 +91,55 @@ def failure(case: str, unexplained: Sequence[Difference]) -> str:
     return f"{len(unexplained)} differences (tested server | reference):\n{shown}{hint}"
 
 
-def _record(kafka: Brokers, case: str) -> bool:
-    """Whether the case has come to its end, and is recorded."""
+def _record(kafka: Brokers, case: str) -> dict[str, Any] | None:
+    """Run a case with all of its requests. Return its recording, or None if it does not reach its end."""
     function, target = all_cases()[case], kafka.for_case(case)
-    served = {
-        listener: [[key, span.start, span.stop] for key, span in pairs.serves(target, listener).items()]
-        for listener in ("", ON_CONTROLLER)
+    steps, _ = steps_on(target, case, function, _plan(target))
+    if stops := [step.note for step in steps if step.api == STOPPED]:
+        print(f"{case} fails with Kafka: {stops[0]}", file=sys.stderr)
+        return None
+    recording: dict[str, Any] = {
+        "kafka": KAFKA_VERSION,
+        "source": fingerprint(function),
+        "steps": list(map(as_row, steps)),
     }
-    steps, _ = steps_on(target, case, function, _plan(served))
-    if steps and steps[-1].api == STOPPED:
-        print(f"{case} fails with Kafka: {steps[-1].note}: {steps[-1].outcome}", file=sys.stderr)
-        return False
-    recorded = {"kafka": KAFKA_VERSION, "source": fingerprint(function), "served": served, "steps": steps}
-    _of_module(_module(case))[case] = recorded
-    _save(_module(case))
-    print(f"{case}: {len(steps)} responses", flush=True)
-    return True
+    if case == ADVERTISED:
+        served = {listener: pairs.serves(target, listener).items() for listener in ("", ON_CONTROLLER)}
+        recording["served"] = {at: [[key, v.start, v.stop] for key, v in rows] for at, rows in served.items()}
+    return recording
+
+
+def _record_guarded(kafka: Brokers, case: str) -> dict[str, Any]:
+    """Run a case with only the requests that the guard lets through."""
+    target = kafka.for_case(case)
+    steps, cut = as_reference(
+        *steps_on(target, case, all_cases()[case], _plan(target)._replace(prefix=RECORDED_PREFIX))
+    )
+    if stops := [step.note for step in steps if step.api == STOPPED]:
+        raise RuntimeError(f"{case} fails with Kafka behind the guard: {stops[0]}")
+    return {"steps": list(map(as_row, steps)), "cut": cut}
+
+
+def _record_kind(kind: str, cases: Sequence[str]) -> bool:
+    """Record the cases for one kind of broker, and return whether all of them reached their end."""
+    is_complete = True
+    with brokers("kafka") as kafka, brokers("kafka") as guarded_kafka, ThreadPoolExecutor(1) as pool:
+        for case in cases:
+            guarded = None if kind else pool.submit(_record_guarded, guarded_kafka, case)
+            if (recording := _record(kafka, case)) is None:
+                is_complete = False
+                continue
+            recordings_of(module_of(case))[case] = recording | ({"guarded": guarded.result()} if guarded else {})
+            _save(module_of(case))
+            print(f"{case}: {len(recording['steps'])} responses", flush=True)
+    return is_complete
 
 
 def _save(module: str) -> None:
     """Without the cases that are gone."""
     cases = all_cases()
-    kept = {name: recorded for name, recorded in sorted(_of_module(module).items()) if name in cases}
-    path = FOLDER / f"{module}{_SUFFIX}"
+    kept = {name: recorded for name, recorded in sorted(recordings_of(module).items()) if name in cases}
+    path = FOLDER / f"{module}{SUFFIX}"
     if kept:
         path.write_bytes(lzma.compress(json.dumps(kept, separators=(",", ":")).encode()))
     else:
@@ -156,14 +154,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error(f"no case is called {', '.join(unknown)}")
     chosen = [name for name in cases if any(fnmatchcase(name, one) for one in patterns)] if patterns else outdated()
     FOLDER.mkdir(exist_ok=True)
-    for module in (path.name.removesuffix(_SUFFIX) for path in FOLDER.glob(f"*{_SUFFIX}")):
-        if _of_module(module).keys() - cases.keys():
+    for module in (path.name.removesuffix(SUFFIX) for path in FOLDER.glob(f"*{SUFFIX}")):
+        if recordings_of(module).keys() - cases.keys():
             _save(module)
-    results = []
     try:
-        for kind in ("", *pairs.KINDS):
-            with brokers("kafka") as kafka:
-                results += [_record(kafka, name) for name in chosen if SPECIAL.get(name, "") == kind]
+        kinds = ("", *pairs.KINDS)
+        results = [_record_kind(kind, [name for name in chosen if SPECIAL.get(name, "") == kind]) for kind in kinds]
     except MissingTool as error:
         parser.exit(2, f"{COMMAND}: {error}\n")
     return 0 if all(results) else 1

@@ -7,22 +7,29 @@ requests go through `compat.kit.guard`, and a step that the guard rejects is `Sk
 
 from __future__ import annotations
 
-import socket
-import struct
+import base64
+import json
+import math
+import re
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple, TypeVar
 
 from compat.harness.access import OPEN, Access, connect
+from compat.harness.bounded_wire import InvalidResponse
 from compat.harness.external import ExternalTarget
-from compat.harness.fitting import fit
+from compat.harness.fitting import fit, is_same_shape
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import ProcessTarget
+from compat.harness.topic_setup import TopicSetup
+from compat.kit.differential.plan import RECORDED_TOKEN, WHOLE, Plan
+from compat.kit.differential.raw_bytes import exchange_bytes
+from compat.kit.differential.step import CLOSED, ON_CONTROLLER, ROUND, SILENT, STOPPED, Sent, Skipped, Step, failure_of
 from compat.kit.guard.client import Client, Server, UnsuitableServer, error_codes
 from compat.kit.guard.rules import READS, Guard, Refused, api_of
 from klamm.kproto import errors, records
-from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
@@ -37,14 +44,25 @@ from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)
 
-ANSWER_TIMEOUT_S = 20.0
-SETTLE_TIMEOUT_S = 20.0
 TIMESTAMP = 1_600_000_000_000
 """The timestamps of the records of all cases begin here: long ago, so that no rule takes them for the present."""
 
-_AFTER_FRAME_S = 0.3
-_AFTER_SKIP_S = 4.0
-"""After a skipped step, what a case waits for may never happen."""
+NOT_ADVERTISED = "the server does not advertise this version"
+NEEDS_LIVE_KAFKA = "needs a live Kafka, because the recording uses an API version that the server does not advertise"
+TRANSIENT = frozenset({
+    errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR,
+    errors.CONCURRENT_TRANSACTIONS, errors.LEADER_NOT_AVAILABLE, errors.NOT_LEADER_OR_FOLLOWER,
+    errors.NOT_ENOUGH_REPLICAS,
+})  # fmt: skip
+"""Errors that a correct server may send for a while, and that every client retries."""
+
+_WITH_NAMES_IN_BYTES = ("JoinGroup", "SyncGroup", "DescribeGroups")
+"""APIs whose responses have subscriptions or assignments, which contain topic names."""
+_BASE64 = re.compile(r'(?<=")(?:[A-Za-z0-9+/]{4}){6,}(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?(?=")')
+_SILENCES_MAX = 3
+_FAILED_WAITS_MAX = 2
+_HOPELESS_WAIT_S = 4.0
+"""The timeout of a wait that will probably fail, because a step was skipped or the same wait has failed before."""
 _DENIED = {
     errors.POLICY_VIOLATION: "a policy of the server",
     errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
@@ -57,29 +75,7 @@ _NOT_DENIED = {("DeleteRecords", errors.POLICY_VIOLATION), ("Produce", errors.TR
 """Kafka's own errors for a compacted topic, and for a transactional batch without a transactional id."""
 _OF_THE_OWNER = ("DescribeAcls", "DescribeClientQuotas", "DescribeUserScramCredentials")
 
-ON_CONTROLLER = " @controller"
-CLOSED = "closed"
-SILENT = "no answer"
-
-
 Show = Callable[[Any], Json]
-
-
-class Step(NamedTuple):
-    """One answer, or what came in its place."""
-
-    api: str
-    version: int
-    note: str
-    outcome: Json
-    texts: Sequence[Sequence[str]] = ()
-    """The path and the words of each error message in `outcome`."""
-
-
-class Skipped(NamedTuple):
-    """The outcome of a step that was not taken."""
-
-    reason: str
 
 
 class Topic(NamedTuple):
@@ -88,37 +84,15 @@ class Topic(NamedTuple):
 
 
 class NotServed(Exception):
-    """A case cannot go on, because one of the brokers does not serve what it would ask."""
+    """A case cannot go on, because a server does not support a request that the case needs."""
 
 
-class Plan(NamedTuple):
-    """How much of the cases is run."""
+class SetupFailed(RuntimeError):
+    """A case cannot go on, because a server did not do what an unrecorded request asked for."""
 
-    served: Mapping[int, range] | None = None
-    """The versions that both brokers serve, by API key; None: all of the table's."""
-    served_by_controllers: Mapping[int, range] | None = None
-    """The same for their controllers' listeners."""
-    is_short: bool = False
-    """Only the lowest and the highest version, and few random requests."""
-    token: str = ""
-    """Stands before the names of topics and groups, for brokers that have served other runs."""
-    prefix: str = ""
-    """The prefix of the run, if one of the brokers is guarded. The other one then skips the same steps."""
 
-    def on_controller(self) -> Plan:
-        """The same for requests to the controllers."""
-        return self._replace(served=self.served_by_controllers)
-
-    def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """The versions of an API to ask, between two bounds."""
-        api = APIS[request.__schema__.key]
-        served = range(api.low, api.high + 1) if self.served is None else self.served.get(api.key, range(0))
-        found = [version for version in range(max(api.low, low), min(api.high, high) + 1) if version in served]
-        return found[:1] + found[1:][-1:] if self.is_short else found
-
-    def allows(self, request: type[Message], version: int) -> bool:
-        """Whether both brokers serve that version."""
-        return self.served is None or version in self.served.get(request.__schema__.key, ())
+class CaseEnded(BaseException):
+    """A case has taken its last step: the one that the plan names, or one at which the server fell silent."""
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:
@@ -126,10 +100,6 @@ def batch(*values: bytes | None, **options: Any) -> bytes:
     key, at, headers = options.pop("key", None), options.pop("timestamp", TIMESTAMP), options.pop("headers", ())
     rows = [Record(offset=i, timestamp=at + i, key=key, value=v, headers=headers) for i, v in enumerate(values)]
     return records.build_batch(rows, **options)
-
-
-WHOLE = Plan()
-"""All versions of everything."""
 
 
 class Peer:
@@ -143,7 +113,10 @@ class Peer:
         self._listener = listener
         self._plan = run.plan.on_controller() if listener else run.plan
         self.client_id = client_id
-        self.timeout_s = ANSWER_TIMEOUT_S
+        self.timeout_s = run.plan.timeout_s
+        self.retries = False
+        """Whether `ask` repeats a request after a transient error, as real clients do."""
+        self._pending: dict[int, Sent] = {}
         self._wire: WireClient | Client | None = None
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
@@ -169,48 +142,73 @@ class Peer:
         self.timeout_s = before
 
     def send(self, cls: type[Message], version: int, **values: Any) -> int:
-        """Send a request (`fit`) without waiting; `receive` takes what this gives."""
-        if not self._plan.allows(cls, version):
-            raise NotServed(f"{self._name(cls)} {version} is not served by both")
-        return self.wire().send(self._run.request(cls, version, values), version)
+        """Send a request (`fit`) without waiting for its response. Returns the number to pass to `receive`."""
+        sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
+        number = self.wire().send(sent.request, sent.version)
+        self._pending[number] = sent
+        return number
 
     def receive(
-        self, response: type[M], version: int, correlation_id: int, note: str = "", show: Show | None = None
+        self, response: type[M], version: int, number: int, note: str = "", show: Show | None = None
     ) -> M | None:
-        """Record the answer that `send` has asked for, or its absence; None stands for no answer."""
-        answer: M | None = None
-        try:
-            answer = self.wire().receive(response, version, correlation_id)
-            self._run.check_allowed(answer)
-            outcome = show(answer) if show is not None else normal_form(answer, version, self._run.names)
-        except Refused as error:
-            outcome = Skipped(str(error))
-        except TimeoutError:
-            outcome = SILENT
-            self.close()
-        except (ConnectionError, OSError):
-            outcome = CLOSED
-            self.close()
-        self._run.record(self._name(response), version, note, outcome)
+        """Wait for the response to a request from `send`, and record it. Returns None if no valid response came."""
+        sent = self._pending.pop(number, None)
+        if sent is None:  # an earlier failure has closed the connection
+            self._run.record(self._name(response), version, note, CLOSED)
+            return None
+        answer: M | None = self._record(
+            sent, version, note, show, lambda: self.wire().receive(response, sent.version, number)
+        )
         return answer
 
     def ask(self, cls: type[Message], version: int, note: str = "", show: Show | None = None, **values: Any) -> Any:
-        """Send a request (`fit`) and record its answer, which is also given back: None when there was none.
+        """Send a request (`fit`), and record and return its response. Returns None if no valid response came.
 
-        `show` says what of the answer is recorded, where its normal form would be each broker's own.
+        `show` selects what to record, for a response whose normal form would still depend on the server.
         """
-        name = cls.__schema__.name.removesuffix("Request")
-        response = message_class(f"{name}Response")
         try:
-            correlation_id = self.send(cls, version, **values)
-        except Refused as error:
+            sent = self._run.prepare(self._name(cls), cls, version, values, self._plan)
+        except NotServed as error:
+            if api_of(cls) not in READS:
+                raise
             self._run.record(self._name(cls), version, note, Skipped(str(error)))
             return None
-        except OSError:
+        return self._record(sent, version, note, show, lambda: self.exchange(sent))
+
+    def exchange(self, sent: Sent) -> Any:
+        """Send a prepared request and return its response. Raises OSError, InvalidResponse or Refused."""
+        response = message_class(f"{api_of(sent.request)}Response")
+        deadline, pause_s = time.monotonic() + self.timeout_s, 0.01
+        while True:
+            answer = self.wire().ask(sent.request, sent.version, response)
+            if not (self.retries and error_codes(answer) & TRANSIENT and time.monotonic() < deadline):
+                return answer
+            time.sleep(pause_s := min(2 * pause_s, 0.5))
+
+    def _record(self, sent: Sent, version: int, note: str, show: Show | None, wait: Callable[[], Any]) -> Any:
+        run, answer, detail = self._run, None, ""
+        try:
+            answer = wait()
+            run.check_allowed(answer)
+            self.name_member(sent, answer)
+            outcome = show(answer) if show is not None else normal_form(answer, sent.version, run.names)
+        except Refused as error:
+            outcome = Skipped(str(error))
+        except (OSError, InvalidResponse) as error:
+            outcome, detail = failure_of(error), getattr(error, "detail", "")
             self.close()
-            self._run.record(self._name(cls), version, note, CLOSED)
-            return None
-        return self.receive(response, version, correlation_id, note, show)
+        is_unexpected_silence = outcome == SILENT and self.timeout_s == self._plan.timeout_s
+        run.note_response(sent, answer or outcome, is_unexpected_silence)
+        run.record(sent.api, version if self._plan.accepted else sent.version, note, outcome, detail)
+        if is_unexpected_silence:
+            raise CaseEnded
+        return answer
+
+    def name_member(self, sent: Sent, answer: Any) -> None:
+        """Replace a new member id with a variable, whatever format the server has chosen for it."""
+        if sent.api == "JoinGroup" and answer.member_id not in ("", getattr(sent.request, "member_id", "")):
+            owner = getattr(sent.request, "group_instance_id", None) or self.client_id
+            self._run.names.add_member(answer.member_id, owner)
 
     def _name(self, cls: type[Message]) -> str:
         return cls.__schema__.name.removesuffix("Request").removesuffix("Response") + self._listener
@@ -220,6 +218,7 @@ class Peer:
         if self._wire is not None:
             self._wire.close()
             self._wire = None
+        self._pending.clear()
 
 
 class Run:
@@ -234,8 +233,9 @@ class Run:
         self.names.host = target.bootstrap.rpartition(":")[0]
         self.names.node_id = target.node_id
         self.server = Server(target.bootstrap, Guard(plan.prefix)) if plan.prefix else None
+        self.access = OPEN
         if isinstance(target, ExternalTarget):
-            self.server = target.server
+            self.server, self.access = target.server, target.access
             self.names.brokers = target.server.brokers
         else:
             self.names.data_dir = str(target.data_dir)
@@ -244,26 +244,78 @@ class Run:
         """The reason of the last skipped step."""
         self.steps: list[Step] = []
         self._peers: list[Peer] = []
-        self._topics = 0
+        self._topics, self._round = 0, ""
+        self._own_prefix = f"{plan.token}{case}.".replace("[", ".").replace("]", "").replace("/", ".")
+        self._topic_names: dict[bytes, str] = {}
+        self._looped: set[tuple[str, int]] = set()
+        self.missing_api = ""
+        """An API whose loop the case has left out, although that loop changed Kafka's state when it was recorded."""
+        self.last_sent: Sent | None = None
+        self.last_response: Message | Json = None
         self.client = self.peer("compat")
 
-    def record(self, api: str, version: int, note: str, outcome: Json) -> None:
+    def record(self, api: str, version: int, note: str, outcome: Json, detail: str = "") -> None:
+        """Add a step. The run's token is removed from all names, so that steps of different runs can be compared."""
         texts = [(path, self.names.in_text(words)) for path, words in texts_in(outcome)]
-        self.steps.append(Step(api, version, note, outcome, texts))
+        sent, note = self.last_sent, note + self._round
         if isinstance(outcome, Skipped):
             self.last_skip = outcome.reason
+        else:
+            as_json = json.dumps([note, outcome, texts, detail], default=repr)
+            if api in _WITH_NAMES_IN_BYTES and self.plan.token:
+                as_json = _BASE64.sub(self._with_recorded_token, as_json)
+            note, outcome, texts, detail = json.loads(as_json.replace(self.plan.token, ""))
+            if self.plan.accepted and sent is not None and sent.api == api and sent.version != version:
+                is_looped = (api, version) in self._looped
+                outcome = Skipped(NOT_ADVERTISED if is_looped else NEEDS_LIVE_KAFKA, outcome)
+        self.steps.append(Step(api, version, note, outcome, texts, len(self.steps) + 1, sent, detail))
+        if len(self.steps) == self.plan.last_step and api != STOPPED:
+            raise CaseEnded
 
-    def request(self, cls: type[M], version: int, values: Mapping[str, Any]) -> M:
-        """Build a request (`fit`), and note the names in it."""
+    def _with_recorded_token(self, match: re.Match[str]) -> str:
+        data, token = base64.b64decode(match[0]), self.plan.token.encode()
+        return base64.b64encode(data.replace(token, RECORDED_TOKEN.encode())).decode() if token in data else match[0]
+
+    def prepare(self, api: str, cls: type[Message], version: int, values: Mapping[str, Any], plan: Plan) -> Sent:
+        """Build a request (`fit`) in `version`, or else in the nearest version that can be sent. Raises NotServed."""
+        if self.missing_api:
+            raise NotServed(NEEDS_LIVE_KAFKA)
+        nearest = plan.nearest(cls, version)
+        if nearest is None:
+            raise NotServed(f"{api} is not advertised by both servers")
+        if not is_same_shape(cls, version, nearest, values):
+            raise NotServed(f"{api} v{version} is not advertised by both servers")
+        if isinstance(self.target, ExternalTarget) and self.target.silences[api] >= _SILENCES_MAX:
+            raise NotServed(f"the server did not respond to {_SILENCES_MAX} {api} requests in a row")
+        strings = set(_strings(values))
         if self.names.requested is not None:
-            self.names.requested.update(_texts(values))
-        return fit(cls, version, **values)
+            self.names.requested.update(text for text in strings if isinstance(text, str))
+        names = (self._topic_names.get(text, "") if isinstance(text, bytes) else text for text in strings)
+        own = frozenset(name for name in names if name.startswith(self._own_prefix))
+        self.last_sent, self.last_response = Sent(api, nearest, fit(cls, nearest, **values), own), None
+        return self.last_sent
+
+    def note_response(self, sent: Sent, response: Message | Json, is_silence: bool) -> None:
+        """Remember the latest exchange, which explains the cause if the case then stops."""
+        self.last_sent, self.last_response = sent, response
+        if isinstance(self.target, ExternalTarget):
+            self.target.silences[sent.api] = self.target.silences[sent.api] + 1 if is_silence else 0
+
+    def record_stop(self, error: Exception) -> None:
+        """Add a last step for the exception that has ended the case. The step holds the latest response."""
+        response, sent = self.last_response, self.last_sent
+        if isinstance(error, OSError | InvalidResponse):
+            response = failure_of(error)
+        elif isinstance(response, Message) and sent is not None:
+            response = normal_form(response, sent.version, self.names)
+        detail = str(error) if isinstance(error, SetupFailed) else getattr(error, "detail", "")
+        self.record(STOPPED, 0, f"{type(error).__name__}: {error}", response, detail)
 
     def bypass_guard(self, what: str) -> None:
         """Call this before sending anything that is not a single request. Raises Refused if there is a guard."""
         if self.plan.prefix or (self.server is not None and self.server.guard is not None):
             raise Refused(f"the guard cannot check {what}")
-        if isinstance(self.target, ExternalTarget) and self.target.access != OPEN:
+        if self.access != OPEN:
             raise NotServed(f"{what} cannot go through TLS or SASL")
 
     def check_allowed(self, response: Message) -> None:
@@ -303,48 +355,79 @@ class Run:
         return self.client.ask(cls, version, note, **values)
 
     def close(self) -> None:
+        """Close all connections. A later request opens a new one."""
         for peer in self._peers:
             peer.close()
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
-        """The versions of an API to ask, between two bounds."""
-        return self.plan.versions(request, low, high)
+        """Return the versions from `low` to `high` over which the case loops."""
+        versions = self.plan.versions(request, low, high)
+        if self.plan.accepted and versions and not self.advertises(request) and api_of(request) not in READS:
+            self.missing_api = api_of(request)
+            return []
+        self._looped |= {(api_of(request), version) for version in versions}
+        return versions
+
+    def advertises(self, request: type[Message]) -> bool:
+        """Return whether an API can be sent in any version."""
+        return bool(self.plan.sendable(request))
 
     # set-up
 
     def quiet(self, cls: type[Message], version: int, **values: Any) -> Any:
-        """Ask without recording."""
-        name = cls.__schema__.name.removesuffix("Request")
-        if not self.plan.allows(cls, version):
-            raise NotServed(f"{name} {version} is not served by both")
-        response = self.client.wire().ask(self.request(cls, version, values), version, message_class(f"{name}Response"))
+        """Send a request and return its response, without recording a step."""
+        sent = self.prepare(api_of(cls), cls, version, values, self.plan)
+        try:
+            response = self.client.exchange(sent)
+        except (OSError, InvalidResponse) as error:
+            self.client.close()
+            self.note_response(sent, failure_of(error), isinstance(error, TimeoutError))
+            raise
+        self.note_response(sent, response, False)
         self.check_allowed(response)
+        self.client.name_member(sent, response)
         return response
+
+    def begin_round(self, number: int) -> None:
+        """Give the following steps and names a round number, so that they match even if an earlier round has failed."""
+        self._round, self._topics = f"{ROUND} {number}", 100 * number
 
     def new_name(self, of: str = "topic") -> str:
         """A name that is new on this broker and the same on the other one."""
         self._topics += 1
-        return f"{self.plan.token}{self.case}.{of}{self._topics}".replace("[", ".").replace("]", "").replace("/", ".")
+        return f"{self._own_prefix}{of}{self._topics}"
 
     def topic(self, partitions: int = 1, **configs: str) -> Topic:
         """Create a topic and wait until its partitions have leaders. `cleanup_policy` stands for cleanup.policy."""
-        name = self.new_name()
-        rows = [{"name": k.replace("_", "."), "value": value} for k, value in configs.items()]
-        asked = {
-            "name": name,
-            "num_partitions": partitions,
-            "replication_factor": 1,
-            "assignments": [],
-            "configs": rows,
-        }
-        if isinstance(self.target, ExternalTarget):
-            asked |= self.target.placement(partitions)
-        created = self.quiet(CreateTopicsRequest, 7, topics=[asked], timeout_ms=30000).topics[0]
-        if created.error_code:
-            raise RuntimeError(f"{name}: error {created.error_code}, {created.error_message}")
+        name, settings = self.new_name(), {key.replace("_", "."): value for key, value in configs.items()}
+        setup = self.target.topics if isinstance(self.target, ExternalTarget) else TopicSetup()
+        if setup.obstacle:
+            raise NotServed(setup.obstacle)
+        if setup.auto_created_partitions:
+            if settings or partitions > setup.auto_created_partitions:
+                raise NotServed("without CreateTopics, the kit cannot choose a topic's settings or partition count")
+            topic_id = self._look_up(name, is_creating=True)
+        else:
+            row = {"name": name, **setup.fields(partitions, settings)}
+            created = self.quiet(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
+            if created.error_code:
+                raise SetupFailed(f"the topic cannot be created: {created.error_message}")
+            topic_id = created.topic_id if any(created.topic_id) else self._look_up(name, is_creating=False)
+        if any(topic_id):
+            self._topic_names[topic_id] = name
+            self.names.call("id of", uuid_text(topic_id), name)
         self.wait_for(name, partitions)
-        self.names.call("id of", uuid_text(created.topic_id), name)
-        return Topic(name, created.topic_id)
+        return Topic(name, topic_id)
+
+    def _look_up(self, name: str, *, is_creating: bool) -> bytes:
+        """Wait until Metadata lists a topic, and return its id. The id is all zeros if the server has no topic ids."""
+        for _ in self.attempts("Metadata does not list a new topic"):
+            row = self.quiet(
+                MetadataRequest, 12, topics=[{"name": name}], allow_auto_topic_creation=is_creating
+            ).topics[0]
+            if not row.error_code:
+                return bytes(row.topic_id)
+        raise AssertionError
 
     def wait_for(self, name: str, partitions: int = 1) -> None:
         """Wait until the broker leads all partitions of a topic: metadata reaches it after the controller answers."""
@@ -352,7 +435,7 @@ class Run:
         is_cluster = len(self.names.brokers) > 1
         for of_one_leader in [[row] for row in rows] if is_cluster else [rows]:
             topics = [{"name": name, "partitions": of_one_leader}]
-            for _ in self.attempts(f"{name} has no leader"):
+            for _ in self.attempts("a new topic gets no leader"):
                 answer = self.quiet(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
                 if not any(p.error_code for p in answer.topics[0].partitions):
                     break
@@ -365,7 +448,7 @@ class Run:
         request = fit(MetadataRequest, 4, topics=[{"name": name}], allow_auto_topic_creation=False)
         for node_id in self.server.brokers:
             with Client(self.server, node_id=node_id) as client:
-                for _ in self.attempts(f"broker {node_id} does not know {name}"):
+                for _ in self.attempts("a broker does not learn of a new topic"):
                     if not client.ask(request, 4, MetadataResponse).topics[0].error_code:
                         break
 
@@ -374,14 +457,18 @@ class Run:
         self.topic()
 
     def attempts(self, failure: str) -> Iterator[int]:
-        """Numbers of attempts, some milliseconds apart; raises when they take too long."""
-        deadline = time.monotonic() + (_AFTER_SKIP_S if self.last_skip else SETTLE_TIMEOUT_S)
+        """Yield attempt numbers a few milliseconds apart. Raises SetupFailed with `failure` after the timeout."""
+        failed = self.target.failed_waits if isinstance(self.target, ExternalTarget) else Counter[str]()
+        earlier_failures = failed.pop(failure, 0)
+        is_hopeless = self.last_skip or earlier_failures >= _FAILED_WAITS_MAX
+        deadline = time.monotonic() + min(self.plan.timeout_s, _HOPELESS_WAIT_S if is_hopeless else math.inf)
         n = 0
         while time.monotonic() < deadline:
             yield n
             n += 1
             time.sleep(0.005 * min(n, 20))
-        raise RuntimeError(f"{self.target.name}: {failure}")
+        failed[failure] = earlier_failures + 1
+        raise SetupFailed(failure)
 
     def produce(self, topic: Topic, *batches: bytes, partition: int = 0, acks: int = -1) -> int:
         """Append batches one after the other; gives the base offset of the last."""
@@ -390,7 +477,7 @@ class Run:
             answer = self.quiet(ProduceRequest, 9, **records_for(topic, data, partition=partition, acks=acks))
             result = answer.responses[0].partition_responses[0]
             if result.error_code:
-                raise RuntimeError(f"produce to {topic.name}: error {result.error_code}, {result.error_message}")
+                raise SetupFailed(f"records cannot be produced: {result.error_message}")
             base_offset = result.base_offset
         return base_offset
 
@@ -408,46 +495,19 @@ class Run:
     def raw(self, note: str, data: bytes, *, half_close: bool = False, wait_s: float = 2.0) -> list[bytes]:
         """Send bytes on a connection of their own and record how it went: the frames that came, then the end."""
         self.bypass_guard("malformed requests")
-        host, _, port = self.target.bootstrap.rpartition(":")
-        frames: list[bytes] = []
-        with socket.create_connection((host.strip("[]"), int(port)), timeout=wait_s) as connection:
-            try:
-                connection.sendall(data)
-                if half_close:
-                    connection.shutdown(socket.SHUT_WR)
-                while (frame := _frame(connection)) is not None:
-                    frames.append(frame)
-                    connection.settimeout(_AFTER_FRAME_S)
-                end = CLOSED
-            except TimeoutError:
-                end = "open"
-            except OSError:
-                end = CLOSED
+        frames, end = exchange_bytes(self.target.bootstrap, data, half_close, wait_s)
+        self.last_sent = self.last_response = None
         self.record("frame", 0, note, {"frames": [frame.hex() for frame in frames], "then": end})
         return frames
 
 
-def _texts(value: Any) -> Iterator[str]:
-    if isinstance(value, str):
+def _strings(value: Any) -> Iterator[str | bytes]:
+    """Yield the strings and the topic ids among the values of a request."""
+    if isinstance(value, str) or (isinstance(value, bytes) and len(value) == 16):
         yield value
     elif isinstance(value, dict | list | tuple):
         for item in value.values() if isinstance(value, dict) else value:
-            yield from _texts(item)
-
-
-def _frame(connection: socket.socket) -> bytes | None:
-    head = _receive(connection, 4)
-    return None if head is None else _receive(connection, struct.unpack(">i", head)[0])
-
-
-def _receive(connection: socket.socket, size: int) -> bytes | None:
-    data = b""
-    while len(data) < size:
-        part = connection.recv(size - len(data))
-        if not part:
-            return None
-        data += part
-    return data
+            yield from _strings(item)
 
 
 def records_for(topic: Topic, data: bytes | None, partition: int = 0, acks: int = -1, **more: Any) -> dict[str, Any]:

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from compat.kit.differential.comparing import ABSENT, compare
-from compat.kit.differential.run import CLOSED, Step, batch
+from compat.kit.differential.run import batch
+from compat.kit.differential.step import CLOSED, Step
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataResponse

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from compat.kit.differential.comparing import Difference, describe
 from compat.kit.differential.known import KNOWN, Known, Place, explanation
-from compat.kit.differential.run import Step
+from compat.kit.differential.step import Step
 
 _SET: Final = re.compile(r"(?<=[\[{])[^\[\]{}]*[A-Za-z][^\[\]{}]*(?=[\]}])")
 """The entries of a Java set or map of names. Lists of numbers, such as replicas, have a defined order."""

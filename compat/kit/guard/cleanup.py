@@ -84,6 +84,9 @@ class _Cleanup:
             self._client.close()
             self._failures += 1
             names.append(f"a request failed ({error})")
+        except IndexError:
+            self._failures += 1
+            names.append("a response lacks the entry that was asked for")
         except KafkaError:
             pass  # the server does not have the API, and so none of these things
         return names

@@ -5,7 +5,7 @@ It has the guard check each request, and routes it to the right broker.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, Self, TypeVar
 
@@ -13,13 +13,14 @@ from compat.harness.access import OPEN, Access, connect
 from compat.harness.fitting import fit
 from compat.kit.guard.rules import READS, Guard, Refused, api_of, as_list, structs, topic_of
 from klamm.kproto import errors
-from klamm.kproto.apis import APIS
+from klamm.kproto.apis import APIS, METADATA
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
+from klamm.system.addresses import address_text
 from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)
@@ -39,6 +40,7 @@ _TO_ALL: Final = {"ListGroups": "groups", "ListTransactions": "transaction_state
 """API -> the list in its response, of which each broker has a part."""
 _OF_A_BROKER: Final = (4, 8)
 """Types of config resources: settings and loggers."""
+_ERROR_FIELDS: Final = ("error_code", "partition_error_code")
 _MOVED: Final = {errors.NOT_LEADER_OR_FOLLOWER, errors.NOT_COORDINATOR, errors.NOT_CONTROLLER}
 
 
@@ -64,7 +66,8 @@ class Server:
     def look(self) -> None:
         """Find the brokers."""
         with connect(self.bootstrap, TIMEOUT_S, "compat-ready", self.access) as wire:
-            cluster = wire.ask(MetadataRequest(topics=[]), 1, MetadataResponse)
+            lowest = wire.versions().get(METADATA, (1, 1))[0]
+            cluster = wire.ask(MetadataRequest(topics=[]), max(lowest, 1), MetadataResponse)
         self.brokers = {broker.node_id: (broker.host, broker.port) for broker in cluster.brokers}
         host, _, port = self.bootstrap.rpartition(":")
         likeness = {node: (at[1] == int(port), at[0] == host.strip("[]")) for node, at in self.brokers.items()}
@@ -73,7 +76,7 @@ class Server:
 
     def address(self, node_id: int) -> str:
         """Where a broker is. A single one is at the given address, whatever it advertises."""
-        return "{}:{}".format(*self.brokers[node_id]) if len(self.brokers) > 1 else self.bootstrap
+        return address_text(*self.brokers[node_id]) if len(self.brokers) > 1 else self.bootstrap
 
 
 class Client:
@@ -128,11 +131,15 @@ class Client:
         """Ask in the newest version that the server has. Raises KafkaError if it has none."""
         cls = message_class(f"{api}Request")
         known = APIS[cls.__schema__.key]
-        low, high = self._wire(None).versions().get(known.key, (0, -1))
+        low, high = self.versions().get(known.key, (0, -1))
         version = min(high, known.high, newest)
         if version < max(low, known.low):
             raise KafkaError(errors.UNSUPPORTED_VERSION, f"the server does not serve {api}")
         return self.ask(fit(cls, version, **values), version, message_class(f"{api}Response"))
+
+    def versions(self) -> Mapping[int, tuple[int, int]]:
+        """Return the bootstrap broker's version range for each API key."""
+        return self._wire(None).versions()
 
     def _wire(self, node_id: int | None) -> WireClient:
         """None is a connection for lookups, on which no request waits."""
@@ -173,7 +180,7 @@ class Client:
             request = MetadataRequest(topics=[named], allow_auto_topic_creation=False)
             wire = self._wire(None)
             # Before version 4 the request would create the topic; ids need version 12.
-            if wire.versions()[MetadataRequest.__schema__.key][1] >= (4 if isinstance(topic, str) else 12):
+            if wire.versions().get(METADATA, (0, 0))[1] >= (4 if isinstance(topic, str) else 12):
                 for described in wire.ask_newest(request, MetadataResponse).topics:
                     led = [row for row in described.partitions if row.leader_id >= 0]
                     places |= {(topic, row.partition_index): row.leader_id for row in led}
@@ -196,7 +203,7 @@ class Client:
 
 def error_codes(response: Message) -> set[int]:
     """All error codes in a response."""
-    return {struct.error_code for struct in structs(response) if hasattr(struct, "error_code")}
+    return {getattr(struct, name) for struct in structs(response) for name in _ERROR_FIELDS if hasattr(struct, name)}
 
 
 def _partitions(request: Any) -> Iterator[tuple[str | bytes, int]]:

@@ -42,7 +42,7 @@ def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
     if not isinstance(target, ExternalTarget) or (target.server.guard is None and target.access == OPEN):
         yield target, []
         return
-    target.find_placement()
+    target.probe_topics(prefers_one_replica=False)
     gate = _Gate(target)
     os.environ[PREFIX_VARIABLE] = target.server.guard.prefix if target.server.guard else ""
     try:
@@ -116,7 +116,7 @@ class _Gate:
         if api == "CreateTopics":
             for topic in request.topics:
                 if topic.replication_factor == 1:  # the tests are written for one node
-                    topic.replication_factor = self._target.replicas
+                    topic.replication_factor = self._target.topics.replicas
         number = client.send(request, version)
         if api == "Produce" and request.acks == 0:
             return None

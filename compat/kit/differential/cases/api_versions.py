@@ -1,9 +1,14 @@
-"""Cases for ApiVersions: advertised versions and client software names. `odd_frames.py` covers an unknown version."""
+"""Cases for ApiVersions: advertised versions and client software names."""
 
 from __future__ import annotations
 
+from compat.harness.access import connect
+from compat.harness.bounded_wire import InvalidResponse
 from compat.kit.differential.cases import case
 from compat.kit.differential.run import Run
+from compat.kit.differential.step import failure_of
+from klamm.kproto import errors
+from klamm.kproto.apis import API_VERSIONS, APIS
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 
 _NAMES = (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a-", "1"), ("a.b-c", "1.2-x"), ("é", "1"),
@@ -14,6 +19,22 @@ _NAMES = (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a-", "1"), ("a.b-c"
 def advertised(run: Run) -> None:
     for version in run.versions(ApiVersionsRequest):
         run.ask(ApiVersionsRequest, version, client_software_name="compat", client_software_version="1.0")
+
+
+@case
+def too_new(run: Run) -> None:
+    """A client opens with its newest version. A server that lacks it must refuse in version 0 (KIP-511)."""
+    request = ApiVersionsRequest(client_software_name="compat", client_software_version="1.0")
+    for note, version in (("the newest version that clients send", APIS[API_VERSIONS].high), ("a future version", 99)):
+        with connect(run.target.bootstrap, run.plan.timeout_s, "compat", run.access) as wire:
+            try:
+                code = wire.ask_api_versions(request, version).error_code
+                is_refusal = code == errors.UNSUPPORTED_VERSION
+                outcome = {"errorCode": errors.NONE if is_refusal and version != 99 else code}
+            except (OSError, InvalidResponse) as error:
+                run.record("ApiVersions", 0, note, failure_of(error), getattr(error, "detail", ""))
+                continue
+        run.record("ApiVersions", 0, note, outcome)
 
 
 @case

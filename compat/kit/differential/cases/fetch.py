@@ -171,10 +171,14 @@ def waits_for_records(run: Run) -> None:
         sent = waiting.send(FetchRequest, version, replica_id=-1, max_wait_ms=5000, min_bytes=1, max_bytes=1 << 20,
                             topics=[_want(topic, {"fetch_offset": end})])  # fmt: skip
         run.produce(topic, batch(b"y"))
-        answer = waiting.wire().receive(FetchResponse, version, sent)
-        # Which high watermark the answer tells depends on when the broker looks.
-        rows = batch_json.describe(bytes(answer.responses[0].partitions[0].records or b""))["records"]
-        run.record("Fetch", version, "woken by an append", [row["offset"] for row in rows])
+        waiting.receive(FetchResponse, version, sent, "woken by an append", _offsets)
+
+
+def _offsets(answer: Any) -> dict[str, Any]:
+    """Show only the offsets of the records, because the high watermark depends on when the broker reads it."""
+    partition = answer.responses[0].partitions[0]
+    rows = batch_json.describe(bytes(partition.records or b"")).get("records", ())
+    return {"errorCode": partition.error_code, "recordOffsets": [row["offset"] for row in rows]}
 
 
 @case

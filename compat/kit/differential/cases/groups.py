@@ -9,15 +9,18 @@ from compat.kit.differential.run import Peer, Run, Show
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.kproto.messages.end_txn import EndTxnRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.kproto.messages.list_groups import ListGroupsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 
 MEMBER_ID_REQUIRED = 79
+_SHARE_KEY = "g:AAAAAAAAAAAAAAAAAAAAAQ:0"
 PROTOCOLS = [{"name": "range", "metadata": b"r"}, {"name": "roundrobin", "metadata": b"o"}]
 
 
@@ -26,9 +29,8 @@ def coordinator(run: Run, group: str) -> str:
 
     While Kafka loads a group, it accepts every heartbeat; afterwards it refuses that of an unknown member.
     """
-    for _ in run.attempts("no coordinator"):
-        found = run.quiet(FindCoordinatorRequest, 4, key_type=0, coordinator_keys=[group]).coordinators[0]
-        if not found.error_code:
+    for _ in run.attempts("a new group has no coordinator that rejects an unknown member"):
+        if _has_coordinator(run, 0, group):
             answer = run.quiet(HeartbeatRequest, 4, group_id=group, generation_id=-1, member_id="x")
             if answer.error_code not in (0, 14, 15, 16):
                 break
@@ -37,11 +39,20 @@ def coordinator(run: Run, group: str) -> str:
 
 def create_internal_topics(run: Run) -> None:
     """Have Kafka create the internal topics, which it does behind an error that one is to try again."""
-    for kind, key in ((0, "g"), (1, "t"), (2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0")):
-        for _ in run.attempts("no coordinator"):
-            answer = run.quiet(FindCoordinatorRequest, 6, key_type=kind, coordinator_keys=[key])
-            if not answer.coordinators[0].error_code:
-                break
+    for kind, key, api in (
+        (0, "g", HeartbeatRequest),
+        (1, "t", EndTxnRequest),
+        (2, _SHARE_KEY, ReadShareGroupStateRequest),
+    ):
+        if run.advertises(api) and run.advertises(FindCoordinatorRequest):
+            for _ in run.attempts(f"FindCoordinator finds no coordinator of type {kind}"):
+                if _has_coordinator(run, kind, key):
+                    break
+
+
+def _has_coordinator(run: Run, kind: int, key: str) -> bool:
+    answer = run.quiet(FindCoordinatorRequest, 6, key_type=kind, key=key, coordinator_keys=[key])
+    return not any(row.error_code for row in (answer, *answer.coordinators))
 
 
 def join_values(group: str, member: str = "", **more: Any) -> dict[str, Any]:

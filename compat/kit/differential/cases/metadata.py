@@ -50,7 +50,7 @@ def everything(run: Run) -> None:
         asked: list[Any] | None = [] if version == 0 else None
         answer = run.quiet(MetadataRequest, version, topics=asked, allow_auto_topic_creation=False)
         found = sorted(t.name for t in answer.topics if t.name == topic.name)
-        run.record("Metadata", version, "all topics hold the case's own", [found, answer.brokers[0].node_id])
+        run.record("Metadata", version, "all topics hold the case's own", {"topics": found})
 
 
 @case

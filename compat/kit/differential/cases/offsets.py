@@ -235,7 +235,7 @@ def offsets_while_members_change(run: Run) -> None:
         senders = {"first": (generation, first.member_id), "first, generation -1": (-1, first.member_id),
                    "second": (generation, second.member_id), "from outside": (-1, "")}  # fmt: skip
         for note, sender in senders.items():
-            _commit(run, 9, f"{state}, {note}", group, *((topic, [{}]) for topic in topics), **_sender(*sender))
+            _commit(run, 9, f"{state}, {note}", group, *((topic, [_PLAIN]) for topic in topics), **_sender(*sender))
         _delete(run, state, group, *((topic, [0]) for topic in topics))
         _fetch(run, 7, state, group, ALL)
 

@@ -1,0 +1,175 @@
+"""Finds out how to create topics on a running server, so that they behave like the reference's topics.
+
+A server's owner may choose other topic defaults than Kafka's, such as a short retention. The kit overrides those
+settings on its own topics, and calls them pinned.
+"""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from compat.kit.guard.client import Client, Server
+from compat.kit.guard.rules import TOPIC, new_prefix
+from klamm.kproto import apis, errors
+from klamm.kproto.errors import KafkaError, ProtocolError
+
+KAFKA_TOPIC_DEFAULTS: Final[Mapping[str, str]] = {
+    "cleanup.policy": "delete",
+    "compression.type": "producer",
+    "max.message.bytes": "1048588",
+    "message.timestamp.after.max.ms": "3600000",
+    "message.timestamp.before.max.ms": "9223372036854775807",
+    "message.timestamp.type": "CreateTime",
+    "min.insync.replicas": "1",
+    "retention.bytes": "-1",
+    "segment.bytes": "1073741824",
+    "segment.ms": "604800000",
+}
+"""The topic settings that affect responses to Produce, Fetch or ListOffsets, with their values in Kafka."""
+_KEEP_FOREVER: Final = {"retention.ms": "-1"}
+"""Always pinned, because the records of the cases are dated 2020."""
+_DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
+_FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
+_POLLS: Final = 50
+_PAUSE_S: Final = 0.1
+CANNOT_DELETE: Final = "the server does not advertise DeleteTopics, so the kit creates topics only with --disposable"
+
+
+class TopicSetup:
+    """The way to create topics on one server. `probe` finds it."""
+
+    def __init__(self) -> None:
+        self.replicas = 1
+        self.assignment: list[int] = []
+        """The replicas of every partition on a cluster of several brokers, if it accepts manual assignments."""
+        self.pinned: dict[str, str] = {}
+        self.auto_created_partitions = 0
+        """The partition count of new topics if they must be auto-created. It is 0 if CreateTopics works."""
+        self.lacks_create_topics = False
+        self.obstacle = ""
+        """The reason if no topic can be created at all."""
+
+    def fields(self, partitions: int, configs: Mapping[str, str]) -> dict[str, Any]:
+        """Return a topic's fields in CreateTopics. All partitions get one leader, so a request can name several."""
+        rows = [{"name": name, "value": value} for name, value in {**self.pinned, **configs}.items()]
+        if not self.assignment:
+            counts = {"num_partitions": partitions, "replication_factor": self.replicas}
+            return {**counts, "assignments": [], "configs": rows}
+        assignments = [{"partition_index": index, "broker_ids": self.assignment} for index in range(partitions)]
+        return {"num_partitions": -1, "replication_factor": -1, "assignments": assignments, "configs": rows}
+
+
+def probe(server: Server, timeout_s: float, *, prefers_one_replica: bool) -> TopicSetup:
+    """Create a few topics to see what the server accepts.
+
+    With `prefers_one_replica`, topics get one replica if that is allowed, so that no read depends on replication lag.
+    Otherwise they get the server's default. Raises RuntimeError if the server's owner forbids creating topics, or if a
+    guarded server refuses to delete them.
+    """
+    with Client(server, timeout_s=timeout_s) as client:
+        return _Probe(server, client).run(prefers_one_replica)
+
+
+class _Probe:
+    def __init__(self, server: Server, client: Client) -> None:
+        self._server, self._client, self._setup = server, client, TopicSetup()
+        self._prefix = f"{server.guard.prefix if server.guard else new_prefix()}probe-{secrets.token_hex(3)}"
+        self._count = 0
+
+    def run(self, prefers_one_replica: bool) -> TopicSetup:
+        setup, guard = self._setup, self._server.guard
+        setup.lacks_create_topics = apis.CREATE_TOPICS not in self._client.versions()
+        if guard and apis.DELETE_TOPICS not in self._client.versions():
+            setup.obstacle, guard.allows_topics = CANNOT_DELETE, False
+            return setup
+        name = self._find_replicas(prefers_one_replica) or self._auto_create()
+        if not name:
+            setup.obstacle = "the server creates topics neither with CreateTopics nor automatically"
+            return setup
+        defaults = self._settings_of(name)
+        if guard:
+            self._delete(name)
+        if not setup.auto_created_partitions:
+            self._find_assignment()
+            differing = {key: value for key, value in KAFKA_TOPIC_DEFAULTS.items() if defaults.get(key, value) != value}
+            for key, value in {**_KEEP_FOREVER, **differing}.items():
+                if self._create({key: value})[1] == errors.NONE:
+                    setup.pinned[key] = value
+        return setup
+
+    def _new_name(self) -> str:
+        self._count += 1
+        return f"{self._prefix}-{self._count}"
+
+    def _create(self, configs: Mapping[str, str]) -> tuple[str, int | None, str | None]:
+        """Create a topic. Return its name, the error code or None if there was no valid response, and the message."""
+        row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
+        try:
+            created = self._client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
+        except _FAILURES:
+            self._client.close()
+            return row["name"], None, None
+        if self._setup.replicas == -1 and created.replication_factor > 0:
+            self._setup.replicas = created.replication_factor
+        return row["name"], created.error_code, created.error_message
+
+    def _find_replicas(self, prefers_one: bool) -> str:
+        """Find a replication factor that the server accepts. Return the name of the new topic, or ""."""
+        refusal, most = "", min(3, max(len(self._server.brokers), 1))
+        for replicas in dict.fromkeys((1, -1, most) if prefers_one else (-1, most, 1)):
+            self._setup.replicas = replicas
+            name, code, message = self._create({})
+            if code == errors.NONE:
+                return name
+            if code is None:
+                break
+            if code in _DENIED:
+                refusal = refusal or f"the topic {name}: {errors.name_of(code)} ({message})"
+        if refusal:
+            raise RuntimeError(f"{self._server.bootstrap} refuses to create {refusal}")
+        return ""
+
+    def _find_assignment(self) -> None:
+        setup, server = self._setup, self._server
+        if len(server.brokers) > 1:
+            count = setup.replicas if setup.replicas > 0 else 3
+            setup.assignment = [server.home, *sorted(server.brokers.keys() - {server.home})][:count]
+            if self._create({})[1] != errors.NONE:
+                setup.assignment = []
+
+    def _auto_create(self) -> str:
+        name = self._new_name()
+        with suppress(*_FAILURES):
+            for _ in range(_POLLS):
+                topics = self._client.call("Metadata", topics=[{"name": name}], allow_auto_topic_creation=True).topics
+                if not topics[0].error_code and topics[0].partitions:
+                    self._setup.auto_created_partitions = len(topics[0].partitions)
+                    return name
+                time.sleep(_PAUSE_S)
+        self._client.close()
+        return ""
+
+    def _settings_of(self, name: str) -> dict[str, str]:
+        resource = {"resource_type": TOPIC, "resource_name": name, "configuration_keys": None}
+        with suppress(*_FAILURES):
+            for _ in range(_POLLS):
+                result = self._client.call("DescribeConfigs", resources=[resource]).results[0]
+                if result.error_code != errors.UNKNOWN_TOPIC_OR_PARTITION:
+                    return {row.name: row.value for row in result.configs}
+                time.sleep(_PAUSE_S)
+        self._client.close()
+        return {}
+
+    def _delete(self, name: str) -> None:
+        try:
+            response = self._client.call("DeleteTopics", timeout_ms=30000, topic_names=[name], topics=[{"name": name}])
+            cause = errors.name_of(code) if (code := response.responses[0].error_code) else ""
+        except _FAILURES as error:
+            cause = "its response names no topic" if isinstance(error, IndexError) else str(error)
+        if cause:
+            message = f"refuses to delete the topic {name}: {cause}; the run could not remove its topics"
+            raise RuntimeError(f"{self._server.bootstrap} {message}")

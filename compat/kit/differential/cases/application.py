@@ -1,0 +1,173 @@
+"""The basis of the `everyday` cases, which do what ordinary clients do.
+
+These cases send only requests that real clients send, and retry transient errors as they do. They accept whatever a
+client accepts, such as any member id or any placement of transaction markers. They use no admin API except to create
+topics. Most serious findings come from them (`compat/kit/findings/ordinary.py`).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Mapping
+from functools import wraps
+from typing import Any
+
+from compat.kit.differential.cases import CaseFunction, add_case
+from compat.kit.differential.run import NotServed, Run, Show, Topic, records_for
+from compat.kit.guard.client import UnsuitableServer
+from compat.kit.guard.rules import Refused, api_of
+from klamm.kproto import records
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.kproto.schema import Message
+
+EARLIEST, LATEST = -2, -1
+COMMITTED = 1
+_FETCHES_MAX = 10
+GROUP, TRANSACTION = 0, 1
+_USUAL: Mapping[type[Message], int] = {
+    FetchRequest: 11,
+    ProduceRequest: 7,
+    ListOffsetsRequest: 2,
+    FindCoordinatorRequest: 1,
+    OffsetFetchRequest: 5,
+    InitProducerIdRequest: 1,
+    OffsetCommitRequest: 5,
+}
+"""The versions for the APIs that a case needs but does not loop over. Nearly every server has them."""
+
+
+class App:
+    """One round of a case: an application that sends each API in one version."""
+
+    def __init__(self, run: Run, versions: Mapping[type[Message], int]) -> None:
+        self.run, self.versions = run, {**_USUAL, **versions}
+        run.client.retries = True
+
+    def ask(self, cls: type[Message], note: str, **values: Any) -> Any:
+        return self.run.ask(cls, self.versions[cls], note, **values)
+
+    def quiet(self, cls: type[Message], **values: Any) -> Any:
+        return self.run.quiet(cls, self.versions[cls], **values)
+
+    def produce(self, note: str, topic: Topic, data: bytes, show: Show | None = None, **more: Any) -> Any:
+        return self.ask(ProduceRequest, note, show=show, **records_for(topic, data, **more))
+
+    def fetch(
+        self, note: str, topic: Topic, offset: int = 0, partition: int = 0, limit: int = 1 << 20, **more: Any
+    ) -> Any:
+        return self.ask(FetchRequest, note, **_fetch_query(topic, offset, partition, limit), **more)
+
+    def read_committed(self, note: str, topic: Topic, *expected: str) -> None:
+        """Record the values that a read_committed consumer gets from offset 0, after giving markers time to arrive."""
+        values: list[str] = []
+        for _ in patiently(self.run):
+            values, offset = [], 0
+            for _ in range(_FETCHES_MAX):
+                answer = self.quiet(FetchRequest, isolation_level=COMMITTED, **_fetch_query(topic, offset))
+                more, next_offset = _committed_values(answer.responses[0].partitions[0], offset)
+                values += more
+                if next_offset == offset:
+                    break
+                offset = next_offset
+            if set(expected) <= set(values):
+                break
+        outcome = {"errorCode": answer.responses[0].partitions[0].error_code, "committedValues": values}
+        self.run.record("Fetch", self.versions[FetchRequest], note, outcome)
+
+    def list_offset(self, note: str, topic: Topic, timestamp: int, isolation_level: int = 0) -> None:
+        self.ask(ListOffsetsRequest, note, isolation_level=isolation_level, **_offset_query(topic, timestamp))
+
+    def find_coordinator(self, kind: int, of: str) -> str:
+        name = self.run.new_name(of)
+        self.ask(FindCoordinatorRequest, f"the coordinator of a {of}", key_type=kind, key=name, coordinator_keys=[name])
+        return name
+
+    def commit(self, note: str, group: str, topic: Topic, offset: int, **more: Any) -> None:
+        self.ask(OffsetCommitRequest, note, group_id=group, topics=offset_rows(topic, offset), **more)
+
+    def committed(self, note: str, group: str, topic: Topic | None, **more: Any) -> None:
+        old = topic and [{"name": topic.name, "partition_indexes": [0, 1]}]
+        new = topic and [{"name": topic.name, "topic_id": topic.topic_id, "partition_indexes": [0, 1]}]
+        self.ask(
+            OffsetFetchRequest, note, group_id=group, topics=old, groups=[{"group_id": group, "topics": new}], **more
+        )
+
+
+def everyday(
+    *apis: type[Message], highest: Mapping[Any, int] | None = None
+) -> Callable[[Callable[[App], None]], CaseFunction]:
+    """Register a function as the case `everyday.NAME`, which calls it in rounds until every version of `apis` is sent.
+
+    `highest` limits the versions of some APIs. Each round has its own names, and an exception ends only its round.
+    """
+
+    def register(function: Callable[[App], None]) -> CaseFunction:
+        @wraps(function)
+        def in_rounds(run: Run) -> None:
+            versions = {api: run.versions(api, high=(highest or {}).get(api, 99)) for api in apis}
+            if missing := [api_of(api) for api, each in versions.items() if not each or not run.advertises(api)]:
+                raise NotServed(f"{missing[0]} is not advertised by both servers")
+            rounds = max(map(len, versions.values()), default=1)
+            for number in range(rounds):
+                run.begin_round(number + 1)
+                try:
+                    function(App(run, {api: each[number * len(each) // rounds] for api, each in versions.items()}))
+                except (NotServed, Refused, UnsuitableServer):
+                    raise
+                except Exception as error:
+                    run.record_stop(error)
+                run.close()
+
+        add_case(f"everyday.{function.__name__}", in_rounds)
+        return in_rounds
+
+    return register
+
+
+def patiently(run: Run) -> Iterator[int]:
+    """Yield attempts for a few seconds. Unlike `run.attempts`, it then ends, so that the next step shows the result."""
+    deadline = time.monotonic() + run.plan.timeout_s / 4
+    for attempt in run.attempts("a change does not take effect"):
+        yield attempt
+        if time.monotonic() > deadline:
+            return
+
+
+def _fetch_query(topic: Topic, offset: int, partition: int = 0, limit: int = 1 << 20) -> dict[str, Any]:
+    row = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": limit}
+    topics = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]
+    return {"replica_id": -1, "max_wait_ms": 10, "min_bytes": 1, "max_bytes": 1 << 20, "topics": topics}
+
+
+def _committed_values(partition: Any, offset: int) -> tuple[list[str], int]:
+    """Return the values that a read_committed consumer takes from a response, and its next fetch offset."""
+    pending = sorted((row.first_offset, row.producer_id) for row in partition.aborted_transactions or ())
+    aborted: set[int] = set()
+    values = []
+    for each in records.batches(partition.records or b""):
+        while pending and pending[0][0] <= each.last_offset:
+            aborted.add(pending.pop(0)[1])
+        rows = [row for row in records.iter_records(each) if row.offset >= offset]
+        if each.is_control:
+            if any(records.control_type(row.key) == records.CONTROL_ABORT for row in rows):
+                aborted.discard(each.producer_id)
+        elif not (each.is_transactional and each.producer_id in aborted):
+            values += [bytes(row.value or b"").decode(errors="replace") for row in rows]
+        offset = max(offset, each.next_offset)
+    return values, offset
+
+
+def _offset_query(topic: Topic, timestamp: int) -> dict[str, Any]:
+    partitions = [{"partition_index": 0, "timestamp": timestamp}]
+    return {"replica_id": -1, "topics": [{"name": topic.name, "partitions": partitions}]}
+
+
+def offset_rows(topic: Topic, offset: int) -> list[dict[str, Any]]:
+    row = {"partition_index": 0, "committed_offset": offset, "committed_metadata": f"at {offset}"}
+    return [{"name": topic.name, "topic_id": topic.topic_id, "partitions": [row]}]

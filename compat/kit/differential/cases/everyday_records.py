@@ -1,0 +1,89 @@
+"""Everyday cases that produce and consume records. `application.py` explains these cases."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from compat.kit.differential.cases.application import (
+    EARLIEST,
+    LATEST,
+    App,
+    everyday,
+)
+from compat.kit.differential.run import TIMESTAMP, batch, records_for
+from klamm.kproto import batch_json
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.messages.produce import ProduceRequest
+
+
+@everyday(MetadataRequest, ProduceRequest, FetchRequest, ListOffsetsRequest)
+def produce_and_consume(app: App) -> None:
+    topic = app.run.topic(2)
+    app.ask(MetadataRequest, "a topic with two partitions", topics=[{"name": topic.name}],
+            allow_auto_topic_creation=False)  # fmt: skip
+    app.fetch("an empty partition", topic)
+    headers = (("trace", b"1"), ("trace", b"2"), ("none", None))
+    app.produce("three records with headers", topic, batch(b"a", b"b", b"c", key=b"k", headers=headers))
+    app.produce("an empty and a null value", topic, batch(b"", None, timestamp=TIMESTAMP + 10), acks=1)
+    app.produce("a gzip batch", topic, batch(b"d" * 500, b"e", timestamp=TIMESTAMP + 20, compression=1))
+    app.produce("the second partition", topic, batch(b"other"), partition=1)
+    app.fetch("from the beginning", topic)
+    app.fetch("from the middle of a batch", topic, 1)
+    app.fetch("from a later batch", topic, 5)
+    app.fetch("a batch that exceeds the partition's byte limit", topic, 5, limit=50)
+    app.fetch("at the end", topic, 7)
+    app.fetch("beyond the end", topic, 100)
+    app.fetch("the second partition", topic, partition=1)
+    app.list_offset("the earliest offset", topic, EARLIEST)
+    app.list_offset("the latest offset", topic, LATEST)
+    app.list_offset("the offset for a time between batches", topic, TIMESTAMP + 5)
+    app.list_offset("the offset for a time within a batch", topic, TIMESTAMP + 1)
+    app.list_offset("the offset for a time after all records", topic, TIMESTAMP + 100)
+
+
+@everyday(ProduceRequest)
+def acks_0(app: App) -> None:
+    topic = app.run.topic()
+    app.run.client.send(ProduceRequest, app.versions[ProduceRequest], **records_for(topic, batch(b"a"), acks=0))
+    app.produce("the request after one with acks=0", topic, batch(b"b"))
+    app.fetch("both records", topic)
+
+
+@everyday(InitProducerIdRequest, ProduceRequest)
+def idempotence(app: App) -> None:
+    topic = app.run.topic()
+    own = {"transactional_id": None, "transaction_timeout_ms": 60000}
+    first, second = (app.ask(InitProducerIdRequest, "a new producer", **own) for _ in range(2))
+    for note, producer, epoch, sequence in (
+        ("the first batch", first, 0, 0),
+        ("the second batch", first, 0, 2),
+        ("a retry of the second batch", first, 0, 2),
+        ("a retry of the first batch", first, 0, 0),
+        ("another producer's first batch", second, 0, 0),
+        ("a batch that has overtaken an earlier one", first, 0, 6),
+        ("the overtaken batch", first, 0, 4),
+        ("the first batch of a new epoch", first, 1, 0),
+    ):
+        identity = {"producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch + epoch}
+        app.produce(note, topic, batch(b"a", b"%d" % sequence, base_sequence=sequence, **identity))
+    app.fetch("every batch once", topic)
+
+
+@everyday()
+def compacted_topic(app: App) -> None:
+    """The latest value of each key must be readable, whether or not the server has compacted the topic by then."""
+
+    def latest_values(answer: Any) -> dict[str, Any]:
+        partition = answer.responses[0].partitions[0]
+        rows = batch_json.describe(bytes(partition.records or b"")).get("records", ())
+        values = {row["key"]: row["value"] for row in rows}
+        return {"errorCode": partition.error_code, "latestValues": {k: v for k, v in values.items() if v is not None}}
+
+    topic = app.run.topic(cleanup_policy="compact")
+    for key, value in ((b"kept", b"old"), (b"deleted", b"old"), (b"kept", b"new"), (b"deleted", None), (b"once", b"1")):
+        app.produce(f"the key {key.decode()}", topic, batch(value, key=key))
+    app.produce("a record without a key", topic, batch(b"no key"))
+    app.fetch("the latest values", topic, show=latest_values)

@@ -1,0 +1,78 @@
+"""The plan of a run: which API versions the cases send, and under which names.
+
+Both servers must get the same sequence of requests, because a response depends on the earlier ones. With a live
+reference, the cases therefore loop over the versions that both servers support. A recording has a fixed sequence, with
+all of Kafka's versions. If the tested server lacks one of them, the request goes out in the nearest version that the
+server has, so that its state stays the same as Kafka's. That response is not compared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from klamm.kproto.apis import APIS
+from klamm.kproto.schema import Message
+
+TIMEOUT_S: Final = 20.0
+RECORDED_PREFIX: Final = "kit-000000000000-"
+RECORDED_TOKEN: Final = f"{RECORDED_PREFIX}0-"
+"""The token with which Kafka was recorded. Every token has this length, because it affects the sizes of responses."""
+
+Served = Mapping[int, range]
+"""The versions that a server advertises, by API key."""
+
+
+class Plan(NamedTuple):
+    """The parameters that all cases of a run share."""
+
+    served: Served | None = None
+    """The versions over which the cases loop. None means all versions that klamm knows."""
+    served_by_controllers: Served | None = None
+    """Like `served`, for controller listeners."""
+    is_short: bool = False
+    """Whether to send only the lowest and the highest version, and fewer random requests."""
+    token: str = ""
+    """The beginning of all topic and group names, which keeps them apart from those of earlier runs."""
+    prefix: str = ""
+    """The run's prefix if one of the servers is guarded. The other server then skips the same steps."""
+    accepted: tuple[Served, Served] | None = None
+    """If the reference is a recording: the versions of the tested server's broker and of its controller."""
+    timeout_s: float = TIMEOUT_S
+    """The time to wait for a response, and for a change to take effect."""
+    last_step: int = 0
+    """The number of the step after which a case ends, or 0 to run it to its end."""
+
+    def on_controller(self) -> Plan:
+        """Return the plan for requests to a controller listener."""
+        accepted = self.accepted and (self.accepted[1], self.accepted[1])
+        return self._replace(served=self.served_by_controllers, accepted=accepted)
+
+    def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
+        """Return the versions from `low` to `high` over which a case loops."""
+        versions = [version for version in _known(request, self.served) if low <= version <= high]
+        return versions[:1] + versions[1:][-1:] if self.is_short else versions
+
+    def sendable(self, request: type[Message]) -> Sequence[int]:
+        """Return the versions in which a request can be sent."""
+        return _known(request, self.accepted[0] if self.accepted else self.served)
+
+    def allows(self, request: type[Message], version: int) -> bool:
+        """Return whether a request can be sent in exactly this version."""
+        served = self.accepted[0] if self.accepted else self.served
+        return served is None or version in served.get(request.__schema__.key, ())
+
+    def nearest(self, request: type[Message], version: int) -> int | None:
+        """Return `version` if it can be sent, or else the nearest one that can. Return None if the API is missing."""
+        if self.allows(request, version):
+            return version
+        return min(self.sendable(request), key=lambda other: abs(other - version), default=None)
+
+
+def _known(request: type[Message], served: Served | None) -> list[int]:
+    api = APIS[request.__schema__.key]
+    return [v for v in range(api.low, api.high + 1) if served is None or v in served.get(api.key, ())]
+
+
+WHOLE: Final = Plan()
+"""All versions of all APIs."""

@@ -1,0 +1,64 @@
+"""Kafka's recorded responses, which take the place of a live reference. `recording.py` writes them.
+
+Each case is recorded twice: with all of its requests, and with only those that the guard lets through.
+"""
+
+from __future__ import annotations
+
+import json
+import lzma
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from compat.kit.differential.plan import Served
+from compat.kit.differential.step import Skipped, Step
+from klamm.kproto.release import KAFKA_VERSION
+
+RECORDED: Final = "recorded"
+"""The name of this reference on the command line."""
+FOLDER: Final = Path(__file__).resolve().parents[1] / "recordings"
+SUFFIX: Final = ".json.xz"
+ADVERTISED: Final = "api_versions.advertised"
+"""The case whose recording also holds the versions that Kafka advertises."""
+_SKIPPED: Final = "<skipped>"
+
+
+@cache
+def recordings_of(module: str) -> dict[str, Any]:
+    """Return the recording of each case in a module of cases."""
+    path = FOLDER / f"{module}{SUFFIX}"
+    return json.loads(lzma.decompress(path.read_bytes())) if path.exists() else {}
+
+
+def module_of(case: str) -> str:
+    return case.partition(".")[0]
+
+
+def as_row(step: Step) -> list[Any]:
+    """Convert a step to its form in a recording."""
+    outcome = {_SKIPPED: step.outcome.reason} if isinstance(step.outcome, Skipped) else step.outcome
+    return [step.api, step.version, step.note, outcome, step.texts]
+
+
+def _as_step(number: int, row: list[Any]) -> Step:
+    api, version, note, outcome, texts = row
+    is_skipped = isinstance(outcome, dict) and _SKIPPED in outcome
+    return Step(api, version, note, Skipped(outcome[_SKIPPED]) if is_skipped else outcome, texts, number)
+
+
+class RecordedKafka:
+    """The reference in a run without a live Kafka."""
+
+    name = f"Kafka {KAFKA_VERSION} (recorded)"
+
+    def serves(self, listener: str) -> Served:
+        """Return the versions that Kafka advertised on a listener."""
+        rows = recordings_of(module_of(ADVERTISED))[ADVERTISED]["served"][listener]
+        return {key: range(*span) for key, *span in rows}
+
+    def steps(self, case: str, *, is_guarded: bool) -> tuple[list[Step], str]:
+        """Return Kafka's steps in a case, and the reason if the case ended early."""
+        recording = recordings_of(module_of(case))[case]
+        variant = recording["guarded"] if is_guarded else recording
+        return [_as_step(number, row) for number, row in enumerate(variant["steps"], 1)], variant.get("cut", "")

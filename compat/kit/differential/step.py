@@ -1,0 +1,68 @@
+"""A step of a case: one request, and the normalized response or the failure that took its place."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from compat.harness.bounded_wire import MALFORMED, RESPONSE_TO_ACKS_0, WRONG_CORRELATION_ID, InvalidResponse
+from klamm.kproto.schema import Message
+from klamm.proxy.normalize import Json
+
+CLOSED: Final = "closed"
+SILENT: Final = "no answer"
+FAILURES: Final = (CLOSED, SILENT, MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_ACKS_0)
+"""The outcomes of a request that got no valid response."""
+
+STOPPED: Final = "stopped"
+"""The API of an extra step, which says that an exception has ended the case or one of its rounds."""
+ROUND: Final = ", round"
+"""In a case that runs in rounds, each note ends with this and the round's number."""
+ON_CONTROLLER: Final = " @controller"
+"""The suffix of an API's name if the request went to a controller listener."""
+
+
+class Sent(NamedTuple):
+    """A request as it was sent."""
+
+    api: str
+    version: int
+    request: Message
+    names: frozenset[str]
+    """The case's own topics, groups and transactional ids that the request names."""
+
+
+class Step(NamedTuple):
+    """One response, or one of `FAILURES`, or `Skipped`. A recording stores only the fields up to `texts`."""
+
+    api: str
+    version: int
+    note: str
+    outcome: Json
+    texts: Sequence[Sequence[str]] = ()
+    """The path and the wording of each error message in `outcome`."""
+    number: int = 0
+    """The position in the case, counted from 1. Skipped steps have numbers too."""
+    sent: Sent | None = None
+    detail: str = ""
+    """More about a failure, for example which field of a response could not be decoded."""
+
+    @property
+    def request(self) -> str:
+        """The note without the round's number."""
+        return self.note.partition(ROUND)[0]
+
+
+class Skipped(NamedTuple):
+    """The outcome of a step that cannot be compared."""
+
+    reason: str
+    substitute: Json = None
+    """The outcome if the request was sent in another version, because the server lacks the recorded one."""
+
+
+def failure_of(error: Exception) -> str:
+    """Return the outcome of a request that raised OSError or InvalidResponse."""
+    if isinstance(error, InvalidResponse):
+        return error.kind
+    return SILENT if isinstance(error, TimeoutError) else CLOSED
