@@ -1,21 +1,22 @@
-"""`klamm compat run` sends the same requests to two servers, and prints a score card of how many responses are equal.
+"""`klamm compat run` sends the same requests to two servers, and reports how their responses differ.
 
 The exit status is 0 if every difference is known and every allow-listed client test passed, 1 otherwise, and 2 if the
-run could not take place. Error message texts are counted separately, and affect the status only for klamm.
+run could not take place. With `--baseline`, it is 1 only if something has got worse. Error message texts are counted
+separately, and affect the status only for klamm.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
-import math
 import os
+import shlex
 import signal
 import ssl
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,120 +25,150 @@ from compat.harness import providers
 from compat.harness.access import MECHANISMS, Access
 from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
 from compat.harness.kafka_jars import MissingTool
-from compat.kit import html, pairs, suite_runs, text
-from compat.kit.coverage import Errors, coverage
-from compat.kit.differential.card import Card
-from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
+from compat.kit import baseline, exchange, html, junit, pairs, suite_runs, text
+from compat.kit.case_runs import CaseRuns, RandomRequests, is_klamm_against_kafka
+from compat.kit.differential.cases import CaseFunction, all_cases
 from compat.kit.differential.drawing import NAMES
-from compat.kit.differential.known import KNOWN
-from compat.kit.random_search import search
-from compat.kit.running import run_case
+from compat.kit.differential.plan import TIMEOUT_S
+from compat.kit.differential.recorded import RECORDED
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.text_files import decode_text
 
-SLOW = (
-    "live_configs.*", "random_requests.*", "feature_levels.*",
-    "configs.incremental_topic", "configs.incremental_broker", "configs.alter_configs",
-    "subscriptions.unreadable_subscriptions", "sessions.two-members",
+SHORT = (
+    "everyday.*", "api_versions.*", "produce.success", "produce.acks", "produce.bad_records", "produce.idempotence",
+    "produce.sizes", "produce.timestamps", "produce.compacted", "produce.several_codecs_read_back", "fetch.offsets",
+    "fetch.wrong_places", "fetch.sessions", "fetch.waits_for_records", "list_offsets.timestamps", "metadata.by_name",
+    "metadata.everything", "metadata.describe_cluster", "groups.static_members", "groups.unknown_groups",
+    "offsets.commit_and_fetch", "offsets.wrong_commits", "transactions.producers", "consumer_groups.one_consumer",
+    "streams_groups.one_member", "topics.create", "topics.delete", "topics.create_partitions", "topics.delete_records",
+    "configs.describe_some",
 )  # fmt: skip
-"""Cases that `--short` leaves out, besides those that need a second pair of brokers."""
-SHORT_S = 45.0
-"""No case of `--short` begins later than that after the servers are ready."""
+"""The cases of `--short`."""
+_TIMEOUT_MIN_S = 3.0
+"""Some cases wait two seconds to confirm that no response comes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """The options of `klamm compat run`."""
+    """Add the options of `klamm compat run`."""
+    add = parser.add_argument
     names = ", ".join(providers.names())
-    parser.add_argument("--target", default="klamm", metavar="NAME", help=f"what is tried: {names} (default: klamm)")
-    parser.add_argument(
-        "--against", default="kafka", metavar="NAME", help="what it is held to (default: kafka, the newest release)"
-    )
-    parser.add_argument(
-        "--bootstrap",
-        metavar="HOST:PORT",
-        help="test a running server; the run changes only what has its prefix",
-    )
-    parser.add_argument("--disposable", action="store_true", help=DISPOSABLE_HELP)
-    parser.add_argument("--provider", choices=providers.PROVIDERS, default="auto", help="where Kafka comes from")
-    parser.add_argument("--short", action="store_true", help="lowest and highest versions only; about a minute")
-    parser.add_argument("--only", action="append", metavar="PATTERN", help="only these cases and suites ('fetch.*')")
-    parser.add_argument("--no-suites", action="store_true", help="leave the client suites out")
-    parser.add_argument(
-        "--random",
-        type=int,
-        default=0,
-        metavar="N",
-        help="N random requests for each API version more (of all APIs, "
-        "or of those that --only names as 'random_requests.Fetch')",
-    )
-    parser.add_argument("--seed", type=int, default=0, help="the seed of --random")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the score card there, as JSON")
-    parser.add_argument("--html", type=Path, metavar="FILE", help="write it there as one page of HTML")
-    parser.add_argument("--resume", action="store_true", help="go on where the run that wrote the --json file ended")
-    parser.add_argument("--list", action="store_true", help="name the cases and suites, and run nothing")
-    access = parser.add_argument_group("credentials for --bootstrap")
-    access.add_argument("--tls", action="store_true", help="encrypt; the server's certificate is checked")
-    access.add_argument("--tls-ca", metavar="FILE", help="the authority that signed it (PEM)")
-    access.add_argument("--tls-cert", metavar="FILE", help="our own certificate and its key (PEM)")
-    access.add_argument("--sasl", choices=MECHANISMS, help="authenticate by this mechanism")
-    access.add_argument("--user", default="", help="the user's name")
-    access.add_argument("--password-file", type=Path, metavar="FILE", help="a file with the password")
+    add("--target", default="klamm", metavar="NAME", help=f"the server to start and test: {names} (default: klamm)")
+    add("--against", metavar="NAME", help=f"the reference: a name as for --target, HOST:PORT, or '{RECORDED}' for "
+        "responses recorded from Kafka (default: kafka if it can be started here, otherwise recorded)")  # fmt: skip
+    add("--bootstrap", metavar="HOST:PORT", help="test a running server; the run changes only what has its prefix")
+    add("--disposable", action="store_true", help=DISPOSABLE_HELP)
+    add("--provider", choices=providers.PROVIDERS, default="auto", help="how to start Kafka (default: auto)")
+    add("--short", action="store_true", help="run a fixed selection of the cases and suites")
+    add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
+    add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
+    add("--no-suites", action="store_true", help="leave the client suites out")
+    add("--exchange", metavar="CASE:STEP", help="repeat one exchange of a report, and print its request and responses")
+    add("--timeout", type=float, default=TIMEOUT_S, metavar="SECONDS",
+        help=f"how long to wait for a response, or for a change to take effect (default: {TIMEOUT_S:g})")  # fmt: skip
+    add("--random", type=int, default=0, metavar="N", help="send N more random requests for each API version (of all "
+        "APIs, or of those that --only names, as in 'random_requests.Fetch')")  # fmt: skip
+    add("--seed", type=int, default=0, help="the seed of --random")
+    add("--json", type=Path, metavar="FILE", help="write the report as JSON")
+    add("--html", type=Path, metavar="FILE", help="write the report as one HTML page")
+    add("--junit", type=Path, metavar="FILE", help="write the report as JUnit XML")
+    add("--baseline", type=Path, metavar="FILE", help="fail only on what is worse than in this earlier --json report")
+    add("--resume", action="store_true", help="continue the interrupted run that wrote the --json file")
+    add("--list", action="store_true", help="print the names of the cases and suites, and run nothing")
+    add = parser.add_argument_group("credentials for --bootstrap").add_argument
+    add("--tls", action="store_true", help="use TLS, and verify the server's certificate")
+    add("--tls-ca", metavar="FILE", help="the CA certificate with which to verify the server (PEM)")
+    add("--tls-cert", metavar="FILE", help="the client certificate and its key (PEM)")
+    add("--sasl", choices=MECHANISMS, help="authenticate with this mechanism")
+    add("--user", default="", help="the SASL user name")
+    add("--password-file", type=Path, metavar="FILE", help="a file with the SASL password")
 
 
 def run(options: argparse.Namespace) -> int:
-    """Run what was asked for; gives the exit status."""
+    """Run the command, and return its exit status."""
     cases, suites = _chosen(options)
+    cases = {name: case for name, case in cases.items() if not _matches(name, options.skip)}
+    suites = [suite for suite in suites if not _matches(suite.name, options.skip)]
     if options.list:
         sys.stdout.writelines(f"{name}\n" for name in (*cases, *(f"suite {suite.name}" for suite in suites)))
         return 0
-    if options.resume and not options.json:
-        sys.stderr.write("klamm compat: --resume needs the --json FILE of the run that ended early\n")
-        return 2
-    if not cases and not suites and not options.random:
-        sys.stderr.write("klamm compat: no case and no suite is called so; --list names them\n")
-        return 2
-    for path in filter(None, (options.json, options.html)):
-        if path.is_dir() or not os.access(path.parent, os.W_OK):
-            sys.stderr.write(f"klamm compat: cannot write {path}\n")
-            return 2
-    interrupt_on_signals()
     try:
-        report = _report(options, _wanted(options), cases, suites)
-    except (MissingTool, ValueError, RuntimeError, OSError) as error:
+        _check(options, is_empty=not cases and not suites)
+        interrupt_on_signals()
+        if options.exchange:
+            step = exchange.parse(options.exchange)
+            shown, differs = exchange.repeat(_wanted(options), *step, options.short)
+            sys.stdout.write(shown)
+            return int(differs)
+        wanted = _wanted(options)
+        report = _report(options, wanted, cases, suites)
+    except (MissingTool, ValueError, RuntimeError, OSError, ProtocolError, KafkaError) as error:
         if isinstance(error.__context__, RuntimeError) and error.__cause__ is None:  # the cleanup has failed too
-            sys.stderr.write(f"klamm compat: {error.__context__}\n")
-        sys.stderr.write(f"klamm compat: {error}\n")
+            sys.stderr.write(text.printable(f"klamm compat: {error.__context__}\n"))
+        sys.stderr.write(text.printable(f"klamm compat: {error}\n"))
         return 2
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("klamm compat: interrupted\n")
         return 128 + int(interrupt.args[0] if interrupt.args else signal.SIGINT)
     _save(options, report)
-    if options.html:
-        options.html.write_text(html.page(report))
+    for path, write in ((options.html, html.page), (options.junit, junit.document)):
+        if path:
+            path.write_text(write(report), encoding="utf-8")
     sys.stdout.write(text.table(report))
-    other_texts = _is_ours(report["target"], report["against"]) and report.get("texts", {}).get("unexplained")
-    lost = any(suite["lost"] for suite in report["suites"])
-    if report["unexplained"] or report["broken"] or other_texts or lost:
-        return 1
+    return _status(report, is_klamm_against_kafka(wanted))
+
+
+def _check(options: argparse.Namespace, *, is_empty: bool) -> None:
+    """Raise ValueError for options that contradict each other or cannot work."""
+    if options.resume and not options.json:
+        raise ValueError("--resume needs the --json FILE of the run that ended early")
+    if is_empty and not options.random:
+        raise ValueError("no case and no suite is called so; --list names them")
+    names = [*all_cases(), *(suite.name for suite in all_suites())] if options.skip else []
+    if unknown := [pattern for pattern in options.skip or () if not any(_matches(name, [pattern]) for name in names)]:
+        raise ValueError(f"--skip {unknown[0]} matches no case and no suite; --list names them")
+    if not _TIMEOUT_MIN_S <= options.timeout <= 3600:
+        raise ValueError(f"--timeout must be between {_TIMEOUT_MIN_S:g} and 3600 seconds")
+    if options.exchange and (
+        others := [
+            name for name in ("only", "skip", "random", "json", "html", "junit", "baseline") if getattr(options, name)
+        ]
+    ):
+        raise ValueError(f"--exchange prints one exchange, and cannot be combined with --{others[0]}")
+    for path in filter(None, (options.json, options.html, options.junit)):
+        if path.is_dir() or not os.access(path.parent, os.W_OK):
+            raise ValueError(f"cannot write {path}")
+        if options.baseline and path.resolve() == options.baseline.resolve():
+            raise ValueError(f"the report would overwrite the baseline {path}; write it to another file")
+
+
+def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
+    if "baseline" in report:
+        if report["baseline"]["worse"]:
+            return 1
+    else:
+        other_texts = do_texts_count and report.get("texts", {}).get("unexplained")
+        if report["unexplained"] or report["broken"] or other_texts or any(suite["lost"] for suite in report["suites"]):
+            return 1
     if not report["answers"] and not any(suite.get("target", {}).get("passed") for suite in report["suites"]):
         sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
         return 2
     return 0
 
 
-def _is_ours(target: str, against: str) -> bool:
-    return target == "klamm" and against.startswith("kafka")
+def _matches(name: str, patterns: Sequence[str] | None) -> bool:
+    return any(fnmatchcase(name, pattern) or pattern in name for pattern in patterns or ())
 
 
 def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[Suite]]:
-    def named(name: str) -> bool:
-        return any(fnmatchcase(name, pattern) or pattern in name for pattern in options.only)
-
+    """Return the cases and suites that `--only` or `--short` selects."""
+    named = partial(_matches, patterns=options.only)
     cases, suites = all_cases(), [] if options.no_suites else all_suites()
     if options.only:
         return {name: case for name, case in cases.items() if named(name)}, [s for s in suites if named(s.name)]
     if options.short:
-        left_out = {name for name in cases if name in SPECIAL or any(fnmatchcase(name, slow) for slow in SLOW)}
-        return {k: v for k, v in cases.items() if k not in left_out}, [s for s in suites if s.is_short]
+        short = {name: case for name, case in cases.items() if any(fnmatchcase(name, one) for one in SHORT)}
+        return short, [suite for suite in suites if suite.is_short]
     return cases, suites
 
 
@@ -160,10 +191,34 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
     if options.bootstrap and ":" not in options.bootstrap:
         raise ValueError(f"--bootstrap {options.bootstrap} must have the form HOST:PORT")
     left = options.bootstrap or options.target
-    wanted = pairs.PairSpec(left, options.against, options.provider, access, options.disposable)
+    wanted = pairs.PairSpec(
+        left, options.against or "kafka", options.provider, access, options.disposable, options.timeout
+    )
     if options.disposable and not wanted.has_address:
         raise ValueError("--disposable requires --bootstrap")
+    if left == RECORDED:
+        raise ValueError(f"the recordings can only be the reference: use --against {RECORDED}")
+    for address in (name for name in (wanted.left, wanted.right) if ":" in name):
+        ExternalTarget(address, access).start()  # a wrong address must fail before Kafka is downloaded or started
+    if options.against is None and options.provider == "auto" and (why := providers.why_no_kafka()):
+        _note(f"comparing with responses recorded from Kafka {KAFKA_VERSION}, because {why}\n")
+        wanted = wanted._replace(right=RECORDED)
+    if options.random and wanted.right == RECORDED:
+        raise ValueError("--random needs a live Kafka, and so Java and Maven or a container engine")
     return wanted
+
+
+def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
+    """Return the command line that selects the same servers and the same API versions."""
+    words = ["--bootstrap" if ":" in wanted.left else "--target", wanted.left, "--against", wanted.right]
+    for name in ("disposable", "short", "tls", "tls_ca", "tls_cert", "sasl", "user", "password_file"):
+        if value := getattr(options, name):
+            words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
+    if options.provider != "auto":
+        words += ["--provider", options.provider]
+    if options.timeout != TIMEOUT_S:
+        words += ["--timeout", f"{options.timeout:g}"]
+    return shlex.join(["klamm", "compat", "run", *words])
 
 
 def _save(options: argparse.Namespace, report: Mapping[str, Any]) -> None:
@@ -180,11 +235,13 @@ def _report(
     """The card. It is written to the --json file as it grows, with `unfinished`, until a run has come to its end."""
     report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
     report["is_part"] = bool(options.only)
-    before = _unfinished(options, report)
-    if before:
+    earlier = options.baseline and baseline.read(options.baseline, report | {"disposable": options.disposable})
+    if before := _unfinished(options, report):
         report = before
     else:
-        report |= _cases_report(options, wanted, cases) | {"suites": []}
+        runs = CaseRuns(wanted, options.short, _rerun(options, wanted), _note)
+        random = RandomRequests(options.random, options.seed, _random_apis(options))
+        report |= {"disposable": options.disposable} | runs.run(cases, random) | {"suites": []}
         _save(options, report | {"unfinished": True})
 
     def save(rows: list[suite_runs.Row]) -> None:
@@ -192,6 +249,9 @@ def _report(
 
     report["suites"] = suite_runs.run(wanted, suites, _note, report["suites"], save)
     report.pop("unfinished", None)
+    report.pop("baseline", None)
+    if earlier:
+        report["baseline"] = baseline.compared(earlier, report)
     _note("")
     return report
 
@@ -205,69 +265,6 @@ def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[st
     if not is_same:
         raise ValueError(f"{options.json} is the card of another run; leave --resume out to begin anew")
     return found
-
-
-def _cases_report(
-    options: argparse.Namespace, wanted: pairs.PairSpec, cases: Mapping[str, CaseFunction]
-) -> dict[str, Any]:
-    """The part of the card that has no client suites."""
-    card = Card(KNOWN if _is_ours(wanted.left, wanted.right) else ())
-    errors = Errors()
-    broken: dict[str, str] = {}
-    report: dict[str, Any] = {}
-    usual = {name: case for name, case in cases.items() if name not in SPECIAL}
-    # What may bring a server down comes last.
-    usual = dict(sorted(usual.items(), key=lambda item: item[0].startswith("odd_frames.")))
-    if usual or options.random:
-        with pairs.running(wanted, ends=broken) as pair:
-            report |= {"target_name": pair.left.name, "against_name": pair.right.name}
-            if prefix := pair.plan().prefix:
-                report["prefix"] = prefix
-                _note(f"the cases change only what begins with {prefix}, and remove it at the end\n")
-            _run_cases(pair, usual, card, errors, broken, options.short)
-            if options.random:
-                report["random"] = search(pair, card, options.random, options.seed, _note, _random_apis(options))
-            report |= coverage(pair, card)
-    for kind, settings in pairs.KINDS.items():
-        special = {name: case for name, case in cases.items() if SPECIAL.get(name) == kind}
-        if special and wanted.has_address:
-            for name in special:
-                card.add(name, [], [], "it takes a broker with settings of its own")
-        elif special:
-            with pairs.running(wanted, settings, broken) as pair:
-                _run_cases(pair, special, card, errors, broken, options.short)
-    return report | {
-        **card.as_json(),
-        "errors": errors.as_json(),
-        "broken": broken,
-        "left_out": len(cases) - card.cases,
-    }
-
-
-def _run_cases(
-    pair: pairs.Pair,
-    cases: Mapping[str, CaseFunction],
-    card: Card,
-    errors: Errors,
-    broken: dict[str, str],
-    is_short: bool,
-) -> None:
-    """Run the cases on a pair that has started. With `is_short`, leave out those that would begin after SHORT_S."""
-    deadline = time.monotonic() + SHORT_S if is_short else math.inf
-    plan = pair.plan(is_short=is_short)
-    for number, (name, case) in enumerate(cases.items(), 1):
-        if time.monotonic() > deadline:
-            break
-        _note(f"{number}/{len(cases)} {name}")
-        ran = run_case(pair, name, case, plan)
-        card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
-        card.texts.add(name, ran.left, ran.right)
-        errors.add(ran.right)
-        if ran.broken:
-            broken[name] = ran.broken
-        if isinstance(pair.left, ExternalTarget) and not pair.left.is_there():
-            broken[name] = f"{pair.left.name} was gone after this case; the rest was not asked"
-            break
 
 
 def _note(what: str) -> None:

@@ -2,99 +2,254 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
-from compat.kit.text import by_api, not_passed, share, skips, verdict
+from compat.kit import matrix, text
+from compat.kit.findings.grades import MEANINGS
+from compat.kit.text import by_api, counted, not_passed, share, verdict
+
+Report = Mapping[str, Any]
 
 _STYLE = """
-body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 72em; padding: 0 1em; color: #222; }
-h1 { font-size: 1.5em; } h2 { font-size: 1.15em; margin-top: 2em; }
-table { border-collapse: collapse; } td, th { padding: .15em .5em; text-align: left; border-bottom: 1px solid #e5e5e5; }
-td.n { text-align: right; font-variant-numeric: tabular-nums; }
-.v { display: inline-block; min-width: 1.6em; text-align: center; margin: 1px; border-radius: 3px; font-size: .85em; }
-.equal { background: #cdebd0; } .explained { background: #ffe9a8; } .unexplained { background: #f6b7b1; }
-.none { background: #eee; color: #777; } .absent { background: #fff; color: #999; outline: 1px dashed #bbb; }
-pre { background: #f7f7f7; padding: .7em; overflow-x: auto; font-size: .82em; } .big { font-size: 2em; }
+:root { color-scheme: light dark; --text: #1d2125; --faint: #5d666e; --line: #dde1e5; --page: #fff; --panel: #f5f6f7;
+  --bad: #fbd5d1; --odd: #ffeeba; --good: #d5efd8; }
+@media (prefers-color-scheme: dark) { :root { --text: #e3e6e8; --faint: #a0a8b0; --line: #3a4046; --page: #16191c;
+  --panel: #212529; --bad: #66261f; --odd: #574610; --good: #1e4a27; } }
+* { box-sizing: border-box; }
+body { font: 15px/1.5 system-ui, sans-serif; margin: 1.5em auto; max-width: 64em; padding: 0 1em; color: var(--text);
+  background: var(--page); overflow-wrap: anywhere; }
+h1 { font-size: 1.4em; margin-bottom: .2em; } h2 { font-size: 1.2em; margin-top: 2em; } a { color: inherit; }
+h3 { font-size: 1em; margin: 0; } p { margin: .4em 0; } small, dt { color: var(--faint); }
+nav a { margin-right: 1em; white-space: nowrap; } summary { cursor: pointer; padding: .3em 0; }
+.tiles { display: grid; grid-template-columns: repeat(auto-fit, minmax(9em, 1fr)); gap: .6em; margin: 1em 0; }
+.tiles div { padding: .5em .8em; border-radius: 6px; } .tiles b { display: block; font-size: 1.3em; }
+.cause { border: 1px solid var(--line); border-radius: 6px; padding: .7em .9em; margin: .7em 0; }
+.cause:target { outline: 2px solid var(--faint); }
+dl { display: grid; grid-template-columns: 13em minmax(0, 1fr); gap: .1em 1em; margin: .5em 0; } dd { margin: 0; }
+@media (max-width: 40em) { dl { display: block; } dd { margin-bottom: .3em; } table { font-size: .87em; } }
+code { display: block; background: var(--panel); padding: .4em .6em; font-size: .85em; user-select: all; }
+.scroll { overflow-x: auto; } table { border-collapse: collapse; width: 100%; overflow-wrap: break-word; }
+td, th { padding: .25em .5em; text-align: left; vertical-align: top; border-bottom: 1px solid var(--line); }
+td.n { text-align: right; font-variant-numeric: tabular-nums; } td.long { overflow-wrap: anywhere; min-width: 9em; }
+.v, .grade { display: inline-block; padding: 0 .35em; margin: 1px; border-radius: 3px; font-size: .85em; }
+.equal, .works { background: var(--good); } .explained, .unusual { background: var(--odd); }
+.unexplained, .serious { background: var(--bad); } .none, .cosmetic { background: var(--panel); }
+.absent { color: var(--faint); outline: 1px dashed var(--line); }
 """
+_CLASSES = {matrix.WORKS: "works", matrix.DIFFERS: "unusual", matrix.BROKEN: "serious"}
+_MARKS = {
+    "equal": ("", "equal"),
+    "explained": ("~", "documented difference"),
+    "cosmetic": ("c", "cosmetic"),
+    "unusual": ("u", "unusual"),
+    "serious": ("!", "serious"),
+    "unexplained": ("?", "different"),
+    "none": (".", "not tested"),
+    "absent": ("-", "not advertised"),
+}
+"""The sign and the name of each result, so that the page does not rely on colours."""
 
 
-def page(report: Mapping[str, Any]) -> str:
-    """The whole page."""
-    names = f"{report.get('target_name', report['target'])} against {report.get('against_name', report['against'])}"
-    return "".join(
-        [
-            '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">',
-            '<meta name="viewport" content="width=device-width"><title>', escape(names), "</title><style>", _STYLE,
-            "</style></head><body>\n<h1>", escape(names), "</h1>\n",
-            f'<p><span class="big">{share(report)}</span> of {report["answers"]} responses are equal, in '
-            f"{report['cases']} cases; {report['explained']} differ for a known reason, "
-            f"{report['unexplained']} for an unknown one.</p>\n",
-            *_apis(report), *_suites(report), *_skips(report), *_cases(report), "</body></html>\n",
-        ]
-    )  # fmt: skip
+def page(report: Report) -> str:
+    """Return the whole page."""
+    title = escape("{} against {}".format(*text.names(report)))
+    sections = {
+        "Compared with the baseline": _baseline(report),
+        "Worst causes": _worst(report),
+        "Features": _features(report),
+        "Clients": _clients(report),
+        "Client suites": _suites(report),
+        "Other causes": _other_causes(report),
+        "API versions": _apis(report),
+        "Not compared": _not_compared(report),
+        "Cases": _cases(report),
+    }
+    bodies = {name: body for name, parts in sections.items() if (body := "".join(parts))}
+    links = " ".join(f'<a href="#{_anchor(name)}">{name}</a>' for name in bodies)
+    content = "".join(f'<h2 id="{_anchor(name)}">{name}</h2>\n{body}' for name, body in bodies.items())
+    return text.printable(
+        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
+        f'<meta name="viewport" content="width=device-width, initial-scale=1"><title>{title}</title>'
+        f"<style>{_STYLE}</style></head><body>\n<h1>{title}</h1>\n{''.join(_head(report))}<nav>{links}</nav>\n"
+        f"{content}</body></html>\n"
+    )
 
 
-def _apis(report: Mapping[str, Any]) -> Iterator[str]:
-    yield '<h2>APIs and their versions</h2>\n<p><span class="v equal">=</span> equal '
-    yield '<span class="v explained">~</span> known difference <span class="v unexplained">!</span> unknown difference '
-    yield '<span class="v none">.</span> not tested <span class="v absent">-</span> not served</p>\n'
-    yield "<table><tr><th>API</th><th>responses</th><th>equal</th><th>versions</th></tr>\n"
-    rows = by_api(report)
-    marks: dict[str, dict[int, str]] = {
-        api: {v: verdict(row) for v, row in found.items()} for api, found in rows.items()
+def _anchor(name: str) -> str:
+    return name.lower().replace(" ", "-")
+
+
+def _head(report: Report) -> Iterator[str]:
+    responses, cases = counted(report["answers"], "response"), counted(report["cases"], "case")
+    yield f"<p>{share(report)} of {responses} are equal, in {cases}."
+    if report["explained"]:
+        yield f" {report['explained']:,} differ for a documented reason."
+    yield "</p>\n"
+    for name, why in report["broken"].items():
+        yield f'<p class="serious">{escape(name)} failed: {escape(why)}</p>\n'
+    if "grades" in report:
+        yield '<div class="tiles">'
+        for grade, count in report["grades"].items():
+            shown = counted(count, f"{grade} cause")
+            yield f'<div class="{grade if count else "works"}"><b>{shown}</b>{MEANINGS[grade]}</div>'
+        yield "</div>\n"
+
+
+def _table(head: Sequence[str], rows: Iterable[str]) -> str:
+    names = "".join(f"<th>{escape(name)}</th>" for name in head)
+    return f'<div class="scroll"><table><tr>{names}</tr>\n{"".join(f"<tr>{row}</tr>" for row in rows)}</table></div>\n'
+
+
+def _cause_details(report: Report, cause: Report) -> str:
+    facts = text.cause_facts(report, cause)
+    if cause["other_requests"]:
+        facts.append(("other requests", "; ".join(cause["other_requests"])))
+    rows = "".join(f"<dt>{escape(label)}</dt><dd>{escape(value)}</dd>" for label, value in facts)
+    return f"<p>{escape(cause['effect'])}</p><dl>{rows}</dl><code>{escape(cause['command'])}</code>"
+
+
+def _cause_title(number: int, cause: Report) -> str:
+    return f'{number}. <span class="grade {cause["grade"]}">{cause["grade"]}</span> {escape(cause["summary"])}'
+
+
+def _worst(report: Report) -> Iterator[str]:
+    for number, cause in enumerate(report.get("causes", ())[: text.WORST], 1):
+        title = _cause_title(number, cause)
+        yield f'<div class="cause" id="cause-{number}"><h3>{title}</h3>{_cause_details(report, cause)}</div>\n'
+
+
+def _other_causes(report: Report) -> Iterator[str]:
+    for number, cause in enumerate(report.get("causes", ())[text.WORST :], text.WORST + 1):
+        details = f'<div class="cause" id="cause-{number}">{_cause_details(report, cause)}</div>'
+        yield f"<details><summary>{_cause_title(number, cause)}</summary>{details}</details>\n"
+
+
+def _links(numbers: Iterable[int]) -> str:
+    return " ".join(f'<a href="#cause-{number}">#{number}</a>' for number in numbers)
+
+
+def _baseline(report: Report) -> Iterator[str]:
+    if "baseline" not in report:
+        return
+    causes, changes = text.causes_by_id(report), report["baseline"]
+    yield f"<p>{len(changes['worse'])} worse, {counted(len(changes['fixed']), 'cause')} fixed.</p>\n"
+    for cause, rows in text.worse_by_cause(report).items():
+        if cause:
+            yield f"<p>{_links([causes[cause][0]])} {escape(causes[cause][1]['summary'])}</p>"
+        yield "<ul>" + "".join(f"<li>{escape(row['case'])}: {escape(row['why'])}</li>" for row in rows) + "</ul>\n"
+
+
+def _verdict_cell(report: Report, cell: Report | None) -> str:
+    if cell is None:
+        return "<td><small>not in this client</small></td>"
+    details = f"<br><small>{escape(', '.join(cell['missing']))}</small>" if cell["missing"] else ""
+    links = _links(text.cause_numbers(report, cell))
+    return f'<td class="{_CLASSES.get(cell["verdict"], "none")}">{cell["verdict"]} {links}{details}</td>'
+
+
+def _features(report: Report) -> Iterator[str]:
+    if text.has_matrix(report):
+        rows = (
+            f"<td>{row['feature']}</td><td>{', '.join(map(str, row['kips']))}</td>{_verdict_cell(report, row)}"
+            for row in report["features"]
+        )
+        yield _table(("feature", "KIPs", "verdict"), rows)
+
+
+def _clients(report: Report) -> Iterator[str]:
+    if text.has_matrix(report):
+        yield "<p>This is a prediction from the API versions that each client would pick. No client has run for it.</p>"
+        rows = (
+            f"<td>{row['client']} {row['version']}</td>"
+            + "".join(_verdict_cell(report, row["uses"].get(use)) for use in matrix.USES)
+            for row in report["clients"]
+        )
+        yield _table(("client", *matrix.USES), rows)
+
+
+def _numbers(*counts: int) -> str:
+    return "".join(f'<td class="n">{count:,}</td>' for count in counts)
+
+
+def _apis(report: Report) -> Iterator[str]:
+    by_name, grades = by_api(report), text.worst_grades(report)
+    marks = {
+        api: {version: grades.get((api, version)) or verdict(row) for version, row in rows.items()}
+        for api, rows in by_name.items()
     }
     for kind, mark in (("not_asked", "none"), ("absent", "absent")):
         for entry in report.get(kind, ()):
             marks.setdefault(entry["api"], {}).update(dict.fromkeys(entry["versions"], mark))
-    for api in sorted(rows if report.get("is_part") else marks):
-        found = rows.get(api, {}).values()
-        equal = sum(row["equal"] for row in found)
-        answers = equal + sum(row["explained"] + row["unexplained"] for row in found)
-        cells = "".join(f'<span class="v {mark}">{version}</span>' for version, mark in sorted(marks[api].items()))
-        yield f'<tr><td>{escape(api)}</td><td class="n">{answers}</td><td class="n">{equal}</td><td>{cells}</td></tr>\n'
-    yield "</table>\n"
+    rows = []
+    for api in sorted(by_name if report.get("is_part") else marks):
+        counts = by_name.get(api, {}).values()
+        equal = sum(row["equal"] for row in counts)
+        answers = equal + sum(row["explained"] + row["unexplained"] for row in counts)
+        cells = "".join(
+            f'<span class="v {mark}" title="{_MARKS[mark][1]}">{version}{_MARKS[mark][0]}</span>'
+            for version, mark in sorted(marks[api].items())
+        )
+        rows.append(f'<td class="long">{escape(api)}</td>{_numbers(answers, equal)}<td>{cells}</td>')
+    if rows:
+        used = {mark for by_version in marks.values() for mark in by_version.values()}
+        legend = (
+            f'<span class="v {mark}">{sign} {name}</span>' for mark, (sign, name) in _MARKS.items() if mark in used
+        )
+        yield f"<p>Each version shows its worst result: {' '.join(legend)}</p>"
+        yield _table(("API", "responses", "equal", "versions"), rows)
 
 
-def _suites(report: Mapping[str, Any]) -> Iterator[str]:
-    if not report["suites"]:
-        return
-    yield "<h2>Client suites</h2>\n<table><tr><th>suite</th><th>passed</th><th>failed</th><th>skipped</th>"
-    yield "<th>lost</th><th>reference: passed</th><th>failed</th><th>passed only there, and why</th></tr>\n"
+def _suites(report: Report) -> Iterator[str]:
+    rows = []
     for row in report["suites"]:
-        yield f"<tr><td>{escape(row['suite'])} {escape(row['version'])}</td>"
-        if "target" in row:
-            ours, other = row["target"], row.get("against", {"passed": 0, "failed": {}})
-            counts = (ours["passed"], len(ours["failed"]), len(ours["skipped"]), len(row["lost"]), other["passed"],
-                      len(other["failed"]))  # fmt: skip
-            yield "".join(f'<td class="n">{count}</td>' for count in counts)
-            lost = [f"lost {test}: {why}" for test, why in row["lost"].items()]
-            later = [f"{reason}: {', '.join(tests)}" for reason, tests in not_passed(row).items()]
-            yield f"<td>{escape('; '.join([*lost, *later]))}</td>"
-        else:
-            yield f'<td colspan="7">did not run: {escape(row.get("not_run", ""))}</td>'
-        yield "</tr>\n"
-    yield "</table>\n"
+        name = f"<td>{escape(row['suite'])} {escape(row['version'])}</td>"
+        if "target" not in row:
+            rows.append(f'{name}<td colspan="5">did not run: {escape(row.get("not_run", ""))}</td>')
+            continue
+        ours, other = row["target"], row.get("against")
+        lost = [f"lost {test}: {why}" for test, why in row["lost"].items()]
+        later = [f"{reason}: {', '.join(tests)}" for reason, tests in not_passed(row).items()]
+        reference = f"{other['passed']} passed, {len(other['failed'])} failed" if other else "did not run"
+        counts = _numbers(ours["passed"], len(ours["failed"]), len(ours["skipped"]))
+        rows.append(f'{name}{counts}<td>{reference}</td><td class="long">{escape("; ".join([*lost, *later]))}</td>')
+    if rows:
+        yield _table(("suite", "passed", "failed", "skipped", "on the reference", "failures"), rows)
 
 
-def _skips(report: Mapping[str, Any]) -> Iterator[str]:
-    if by_reason := skips(report):
-        yield "<h2>Skipped, and not counted</h2>\n<table><tr><th>reason</th><th>cases (number of requests)</th></tr>\n"
-        for reason, parts in by_reason.items():
-            yield f"<tr><td>{escape(reason)}</td><td>{escape(', '.join(parts))}</td></tr>\n"
-        yield "</table>\n"
+def _not_compared(report: Report) -> Iterator[str]:
+    allowed = {reason: [counted(count, "response")] for reason, count in report.get("allowed", {}).items()}
+    once = {row["summary"]: [row["command"]] for row in report.get("not_repeated", ())}
+    live = (
+        {"the server lacks an API version of the recording": cases} if (cases := report.get("needs_live_kafka")) else {}
+    )
+    for title, column, by_reason in (
+        ("Cases of which a live Kafka would compare more", "cases", live),
+        ("Requests that were not sent, or not compared", "cases (requests)", text.skips(report)),
+        ("Responses that do not count", "cases (responses)", text.not_counted(report)),
+        ("Differences that a correct server may have, which count as equal", "count", allowed),
+        ("Differences that appeared in only one of two runs", "command", once),
+    ):
+        rows = [
+            f'<td class="long">{escape(reason)}</td><td class="long">{escape(", ".join(parts))}</td>'
+            for reason, parts in by_reason.items()
+        ]
+        if rows:
+            yield f"<details><summary>{title}</summary>{_table(('reason', column), rows)}</details>\n"
 
 
-def _cases(report: Mapping[str, Any]) -> Iterator[str]:
-    yield "<h2>Cases</h2>\n<table><tr><th>case</th><th>equal</th><th>explained</th><th>unexplained</th><th></th></tr>\n"
+def _cases(report: Report) -> Iterator[str]:
+    causes, rows = text.causes_by_id(report), []
     for row in report["by_case"]:
-        counts = "".join(f'<td class="n">{row[name]}</td>' for name in ("equal", "explained", "unexplained"))
-        notes = ", ".join(f"known difference {number}" for number in row["known"])
-        notes = "; ".join(part for part in (notes, row.get("cut", ""), report["broken"].get(row["case"], "")) if part)
-        yield f'<tr><td><span class="v {verdict(row)}">&nbsp;</span> {escape(row["case"])}</td>{counts}'
-        yield f"<td>{escape(notes)}</td></tr>\n"
-        if row.get("differences"):
-            lines = "\n".join(row["differences"])
-            yield f'<tr><td colspan="5"><pre>{escape(lines)}</pre></td></tr>\n'
-    yield "</table>\n"
+        notes = [f"known difference {number}" for number in row["known"]]
+        notes += filter(None, [row.get("cut"), *(() if row.get("causes") else row.get("differences", ()))])
+        links = _links(sorted({causes[cause][0] for cause in row.get("causes", ())}))
+        counts = _numbers(row["equal"], row["explained"] + row["unexplained"])
+        rows.append(
+            f'<td class="long">{escape(row["case"])}</td>{counts}'
+            f'<td class="long">{links} {escape("; ".join(notes))}</td>'
+        )
+    if rows:
+        table = _table(("case", "equal", "different", "causes and notes"), rows)
+        yield f"<details><summary>{counted(len(rows), 'case')}</summary>{table}</details>\n"

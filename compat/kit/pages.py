@@ -16,12 +16,14 @@ from typing import Any, Final
 
 from compat.kit import html
 from compat.kit.differential.known import KNOWN, Known, Patterns, alternatives
-from compat.kit.text import SCENARIOS, by_api, not_passed, share, verdict
+from compat.kit.text import by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
 
 RESULTS: Final = Path(__file__).resolve().parent / "results"
 KLAMM: Final = RESULTS / "klamm.json"
 ITSELF: Final = RESULTS / "kafka-itself.json"
+SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
+"""Modules of cases whose steps depend on earlier ones."""
 DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
 COMPATIBILITY: Final = DOCS / "internals/compatibility.md"
 AS_HTML: Final = DOCS / "internals/compatibility-cases.html"

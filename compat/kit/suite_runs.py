@@ -15,6 +15,7 @@ from compat.clients.suites import Result, Suite, judge
 from compat.harness.external import ExternalTarget
 from compat.harness.providers import OwnedTarget
 from compat.harness.targets import Target
+from compat.kit.differential.recorded import RECORDED
 from compat.kit.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kit.pairs import PairSpec
 
@@ -41,7 +42,7 @@ def run(
     is_guarded = wanted.has_address and not wanted.is_disposable
     for side, name in (("against", wanted.right), ("target", wanted.left)):
         open_rows = [(suite, row) for suite, row in zip(suites, rows, strict=True) if _is_open(row, side)]
-        if not open_rows:
+        if not open_rows or name == RECORDED:
             continue
         with wanted.make(name, _SETTINGS) as broker:
             if isinstance(broker, ExternalTarget) and broker.server.guard:

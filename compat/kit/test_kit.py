@@ -14,7 +14,8 @@ from compat.kit.coverage import Errors
 from compat.kit.differential.card import Card
 from compat.kit.differential.comparing import compare
 from compat.kit.differential.drawing import Draws, smaller
-from compat.kit.differential.run import CLOSED, Plan, Step
+from compat.kit.differential.plan import Plan
+from compat.kit.differential.step import CLOSED, Step
 from compat.kit.gained import add
 from compat.kit.pairs import PairSpec
 from klamm.cli.main import main

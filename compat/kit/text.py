@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
 from textwrap import wrap
 from typing import Any
 
+from compat.kit.findings.grades import MEANINGS, rank
+from compat.kit.matrix import USES
+
 WIDTH = 140
 """The width at which long lines are wrapped."""
-SCENARIOS = ("groups", "producers", "upkeep", "live_configs", "offsets", "scenarios")
-"""Modules of cases whose steps depend on earlier ones."""
+WORST = 10
+"""The number of causes that a report shows in full at its beginning."""
+_MORE_CAUSES = 20
+_REASONS = 12
 
 _MARKS = {"equal": "=", "explained": "~", "unexplained": "!"}
-_LEGEND = "= equal   ~ known difference   ! unknown difference   . not tested   - not served"
+_GRADE_MARKS = {"unusual": "u", "cosmetic": "c"}
+_LEGEND = "= equal  ~ documented  c cosmetic  u unusual  ! serious  . not tested  - not advertised"
 
 
 def verdict(row: Mapping[str, int]) -> str:
@@ -28,20 +35,30 @@ def share(report: Mapping[str, Any]) -> str:
     return "100 %" if equal == answers else f"{min(equal / answers * 100, 99.99):.2f} %"
 
 
+def printable(text: str) -> str:
+    """Replace control characters, with which a server's strings could manipulate a terminal."""
+    return "".join(char if char == "\n" or char.isprintable() else "\ufffd" for char in text)
+
+
+def names(report: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the names of the tested server and of the reference."""
+    return report.get("target_name", report["target"]), report.get("reference", report["against"])
+
+
 def table(report: Mapping[str, Any]) -> str:
-    """The whole text."""
-    return "\n".join(_lines(report)) + "\n"
+    """Return the whole report."""
+    return printable("\n".join(_lines(report))) + "\n"
 
 
 def _lines(report: Mapping[str, Any]) -> Iterator[str]:
-    yield f"{report.get('target_name', report['target'])} against {report.get('against_name', report['against'])}"
+    yield "{} against {}".format(*names(report))
     yield ""
+    yield from _baseline_lines(report)
+    yield from _cause_sections(report)
+    yield from _matrix_lines(report)
     if report["api_versions"]:
-        yield f"{'API':32} {'responses':>9} {'equal':>8}  versions      {_LEGEND}"
+        yield f"{'API':32} {'responses':>9} {'equal':>8}  versions:  {_LEGEND}"
         yield from _api_lines(report)
-        yield ""
-        yield "scenarios"
-        yield from _scenario_lines(report)
         yield ""
     if report["suites"]:
         columns = "".join(f" {name:>8}" for name in ("passed", "failed", "skipped"))
@@ -49,19 +66,150 @@ def _lines(report: Mapping[str, Any]) -> Iterator[str]:
         yield from map(_suite_line, report["suites"])
         yield ""
     yield from _skip_lines(report)
-    yield from _difference_lines(report)
+    yield from _failure_lines(report)
     yield from _random_lines(report)
-    yield from _text_lines(report.get("texts"))
+    yield from _text_lines(report.get("texts"), is_detailed=report["target"] == "klamm")
     if report.get("left_out", 0) > 0:
         yield f"{report['left_out']} cases did not run"
+    if "grades" in report:
+        yield "causes: " + ", ".join(f"{count} {grade}" for grade, count in report["grades"].items())
     yield f"cases {report['cases']}, responses {report['answers']}: {report['equal']} equal ({share(report)}), " \
           f"{report['explained']} explained, {report['unexplained']} unexplained"  # fmt: skip
 
 
-def _text_lines(texts: Mapping[str, Any] | None) -> Iterator[str]:
+def causes_by_id(report: Mapping[str, Any]) -> dict[str, tuple[int, Mapping[str, Any]]]:
+    """Return each cause's number in the report and its row. The id of a merged cause leads to the row that holds it."""
+    numbered = enumerate(report.get("causes", ()), 1)
+    return {part["id"]: (number, row) for number, row in numbered for part in (row, *row["also"])}
+
+
+def version_ranges(versions: Mapping[str, Sequence[int]]) -> str:
+    """Return, for example, "Fetch v4-12, v15; Produce v3"."""
+    parts = []
+    for api, numbers in versions.items():
+        runs = [[number for _, number in run] for _, run in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0])]
+        parts.append(f"{api} " + ", ".join(f"v{run[0]}" + (f"-{run[-1]}" if run[1:] else "") for run in runs))
+    return "; ".join(parts)
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def cause_facts(report: Mapping[str, Any], cause: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return the labelled details of a cause, for the text and for the page."""
+    example, (target, reference) = cause["example"], names(report)
+    facts = []
+    if example["request"]:
+        facts.append(
+            ("request", f"{example['api']} v{example['version']}, {example['request'][:200]} ({example['case']})")
+        )
+    if example["path"]:
+        facts.append(("field", example["path"]))
+    facts += [(target, example["target"]), (reference, example["reference"])]
+    if fields := [part["field"] for part in cause["also"] if not part["field"].endswith("rrorCode")]:
+        facts.append(("also differs", ", ".join(dict.fromkeys(fields))))
+    if cause["responses"]:
+        seen = f"{counted(cause['responses'], 'response')} in {counted(len(cause['cases']), 'case')}"
+        facts.append(("seen in", f"{seen}: {version_ranges(cause['versions'])}"))
+    return facts
+
+
+def cause_lines(report: Mapping[str, Any], cause: Mapping[str, Any]) -> Iterator[str]:
+    yield f"[{cause['grade']}] {cause['summary']}"
+    yield f"    {cause['effect']}"
+    facts = cause_facts(report, cause)
+    width = max(len(label) for label, _ in facts) + 1
+    for label, value in facts:
+        yield from wrap(value, WIDTH, initial_indent=f"    {label + ':':{width}} ", subsequent_indent=" " * (width + 5))
+    yield f"    {'repeat it:':{width}} {cause['command']}"
+
+
+def _cause_sections(report: Mapping[str, Any]) -> Iterator[str]:
+    causes = report.get("causes")
+    if not causes:
+        return
+    yield from (f"{report['grades'][grade]:5} {grade}: {meaning}" for grade, meaning in MEANINGS.items())
+    yield ""
+    for number, cause in enumerate(causes[:WORST], 1):
+        first, *rest = cause_lines(report, cause)
+        yield from (f"{number:2}. {first}", *rest, "")
+    listed = causes[WORST : max(WORST + _MORE_CAUSES, report["grades"]["serious"])]
+    yield from (f"{number:2}. [{one['grade']}] {one['summary']}" for number, one in enumerate(listed, WORST + 1))
+    if len(causes) > WORST:
+        yield f"--html and --json show all {len(causes)} causes in full."
+        yield ""
+
+
+def _baseline_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    if "baseline" not in report:
+        return
+    worse, causes = report["baseline"]["worse"], causes_by_id(report)
+    yield f"Compared with the baseline: {len(worse)} worse, {counted(len(report['baseline']['fixed']), 'cause')} fixed"
+    for cause, changes in worse_by_cause(report).items():
+        if cause in causes:
+            first, *rest = cause_lines(report, causes[cause][1])
+            yield from ("", f"  {first}", *rest)
+        yield from (f"    worse in {change['case']}: {change['why']}" for change in changes[: 3 if cause else None])
+    yield ""
+
+
+def worse_by_cause(report: Mapping[str, Any]) -> dict[str, list[Mapping[str, str]]]:
+    """Group what is worse than in the baseline by cause, worst first. Changes without a cause come first, under ""."""
+    causes = causes_by_id(report)
+    grouped: dict[str, list[Mapping[str, str]]] = {}
+    for change in sorted(report["baseline"]["worse"], key=lambda change: causes.get(change["cause"], (0,))[0]):
+        grouped.setdefault(causes[change["cause"]][1]["id"] if change["cause"] else "", []).append(change)
+    return grouped
+
+
+def cause_numbers(report: Mapping[str, Any], cell: Mapping[str, Any]) -> list[int]:
+    """Return the numbers of the causes that break a feature or a client."""
+    causes = causes_by_id(report)
+    return sorted({causes[cause][0] for cause in cell["causes"]})
+
+
+def _matrix_cell(report: Mapping[str, Any], cell: Mapping[str, Any], *, is_brief: bool = False) -> str:
+    numbers = cause_numbers(report, cell)
+    details = cell["missing"] or [f"#{number}" for number in numbers]
+    if is_brief:
+        details = details[:1] if cell["missing"] else details[:2]
+        return f"no {details[0]}" if cell["missing"] else f"{cell['verdict']} {' '.join(details)}".strip()
+    return str(cell["verdict"]) + (f" ({', '.join(details)})" if details else "")
+
+
+def has_matrix(report: Mapping[str, Any]) -> bool:
+    """Return whether to show the verdicts for features and clients. A run with `--only` has seen too little."""
+    return "features" in report and not report.get("is_part")
+
+
+def worst_grades(report: Mapping[str, Any]) -> dict[tuple[str, int], str]:
+    """Return the worst grade of each API version that has a finding."""
+    grades: dict[tuple[str, int], str] = {}
+    for cause in (cause for row in report["by_case"] for cause in row.get("causes", {}).values()):
+        for api, version, grade in cause["versions"]:
+            grades[api, version] = min(grades.get((api, version), grade), grade, key=rank)
+    return grades
+
+
+def _matrix_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    if not has_matrix(report):
+        return
+    yield f"{'feature':38} {'KIPs':10} verdict"
+    for row in report["features"]:
+        yield f"{row['feature']:38} {', '.join(map(str, row['kips'])):10} {_matrix_cell(report, row)}"
+    yield ""
+    yield f"{'client (predicted)':24}" + "".join(f" {use:26}" for use in USES).rstrip()
+    for row in report["clients"]:
+        cells = (_matrix_cell(report, row["uses"][use], is_brief=True) if use in row["uses"] else "-" for use in USES)
+        yield f"{row['client'] + ' ' + row['version']:24}" + "".join(f" {cell:26}" for cell in cells).rstrip()
+    yield ""
+
+
+def _text_lines(texts: Mapping[str, Any] | None, *, is_detailed: bool) -> Iterator[str]:
     if not texts or not texts["messages"]:
         return
-    for case, lines in texts["differences"].items():
+    for case, lines in texts["differences"].items() if is_detailed else ():
         yield f"{case}: error messages differ"
         yield from (f"  {line}" for line in lines)
         yield ""
@@ -79,26 +227,22 @@ def by_api(report: Mapping[str, Any]) -> dict[str, dict[int, Mapping[str, Any]]]
 
 
 def _api_lines(report: Mapping[str, Any]) -> Iterator[str]:
-    rows = by_api(report)
+    rows, grades = by_api(report), worst_grades(report)
     not_asked = {row["api"]: row["versions"] for row in report.get("not_asked", ())}
     absent = {row["api"]: row["versions"] for row in report.get("absent", ())}
     for api in sorted({*rows, *not_asked, *absent}):
         versions = rows.get(api, {})
-        if report.get("is_part") and not versions:
+        if not versions and (report.get("is_part") or report.get("short") or api not in not_asked):
             continue
-        marks = {version: _MARKS[verdict(row)] for version, row in versions.items()}
+        marks = {
+            version: _GRADE_MARKS.get(grades.get((api, version), ""), _MARKS[verdict(row)])
+            for version, row in versions.items()
+        }
         marks |= dict.fromkeys(not_asked.get(api, ()), ".") | dict.fromkeys(absent.get(api, ()), "-")
         equal = sum(row["equal"] for row in versions.values())
         answers = sum(row[name] for row in versions.values() for name in _MARKS)
         shown = " ".join(f"{version}{mark}" for version, mark in sorted(marks.items()))
         yield f"{api:32} {answers:9} {equal:8}  {shown}"
-
-
-def _scenario_lines(report: Mapping[str, Any]) -> Iterator[str]:
-    for row in report["by_case"]:
-        if row["case"].partition(".")[0] in SCENARIOS:
-            cut = f"  (ended early: {row['cut']})" if row.get("cut") else ""
-            yield f"  {_MARKS[verdict(row)]} {row['case']}: {row['equal']} equal of {_answers(row)}{cut}"
 
 
 def _answers(row: Mapping[str, Any]) -> int:
@@ -154,18 +298,45 @@ def skips(report: Mapping[str, Any]) -> dict[str, list[str]]:
     return dict(sorted(by_reason.items()))
 
 
+def not_counted(report: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return, for each reason, the cases with responses that do not count."""
+    by_reason: dict[str, list[str]] = {}
+    for row in report["by_case"]:
+        for reason, count in row.get("not_counted", {}).items():
+            by_reason.setdefault(reason, []).append(f"{row['case']} ({count})")
+    return dict(sorted(by_reason.items()))
+
+
 def _skip_lines(report: Mapping[str, Any]) -> Iterator[str]:
-    if by_reason := skips(report):
-        yield "skipped, and not counted (number of requests)"
-        for reason, parts in by_reason.items():
-            yield from wrap(f"{reason}: {', '.join(parts)}", WIDTH, initial_indent="  ", subsequent_indent="    ")
+    sections = (
+        (f"skipped: {counted(report['skipped'], 'request')}, and the rest of some cases", skips(report)),
+        (f"not counted: {counted(report.get('not_counted', 0), 'response')}", not_counted(report)),
+    )
+    for title, by_reason in sections:
+        if not by_reason:
+            continue
+        yield title
+        for reason, parts in sorted(by_reason.items(), key=lambda item: -len(item[1]))[:_REASONS]:
+            cases = ", ".join(parts) if len(parts) <= 2 else counted(len(parts), "case")
+            yield from wrap(f"{reason}: {cases}", WIDTH, initial_indent="  ", subsequent_indent="    ")
+        if len(by_reason) > _REASONS:
+            yield f"  --html and --json show {counted(len(by_reason) - _REASONS, 'more reason')}."
+        yield ""
+    if live := report.get("needs_live_kafka"):
+        yield from wrap(
+            f"A live Kafka would compare more of {counted(len(live), 'case')}; --html and --json list them.", WIDTH
+        )
+        yield ""
+    if rows := report.get("not_repeated"):
+        yield "seen in only one of two runs, and not counted"
+        yield from (f"  {row['case']}: {row['summary']}" for row in rows[:_REASONS])
         yield ""
 
 
-def _difference_lines(report: Mapping[str, Any]) -> Iterator[str]:
+def _failure_lines(report: Mapping[str, Any]) -> Iterator[str]:
     for row in report["by_case"]:
-        if row.get("differences"):
-            yield f"{row['case']}: {row['unexplained']} responses differ"
+        if row.get("differences") and not row.get("causes"):
+            yield f"{row['case']}: {row['unexplained']} responses differ (tested server | reference)"
             yield from (f"  {line}" for line in row["differences"])
             yield ""
     for name, why in report["broken"].items():

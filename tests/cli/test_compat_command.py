@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import json
+import fnmatch
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from compat.kit import command, pairs
+from compat.kit import command
 from klamm.cli import compat as compat_command
 from klamm.cli import main
+from klamm.testing import Cluster
 
 
 def test_the_cases_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
@@ -41,22 +41,15 @@ def test_a_server_does_not_load_it() -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-def test_a_slow_start_leaves_the_short_run_its_time(monkeypatch, tmp_path):
-    now_s, start = [0.0], pairs.running
-
-    def slowly(*arguments, **named):
-        now_s[0] += 10 * command.SHORT_S
-        return start(*arguments, **named)
-
-    monkeypatch.setattr(command, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
-    monkeypatch.setattr(pairs, "running", slowly)
-    run = ["compat", "run", "--short", "--against", "klamm", "--only", "api_versions.advertised", "--no-suites"]
-    assert main.main([*run, "--json", str(tmp_path / "card.json")]) == 0
-    assert json.loads((tmp_path / "card.json").read_text())["cases"] == 1
+def test_a_short_run_is_a_fixed_selection(capsys):
+    assert main.main(["compat", "run", "--list", "--short", "--no-suites"]) == 0
+    listed = capsys.readouterr().out.split()
+    assert [pattern for pattern in command.SHORT if not fnmatch.filter(listed, pattern)] == []
+    assert "odd_frames.sizes" not in listed
 
 
-def test_a_run_that_compares_nothing_fails(monkeypatch, capsys):
-    monkeypatch.setattr(command, "SHORT_S", -1.0)
-    run = ["compat", "run", "--short", "--against", "klamm", "--only", "api_versions.advertised", "--no-suites"]
-    assert main.main(run) == 2
+def test_a_run_that_compares_nothing_fails(capsys):
+    with Cluster() as cluster:  # a running server has no controller listener for the kit
+        run = ["compat", "run", "--bootstrap", cluster.bootstrap_servers, "--against", "recorded", "--no-suites"]
+        assert main.main([*run, "--only", "quorum.votes"]) == 2
     assert "nothing was compared" in capsys.readouterr().err

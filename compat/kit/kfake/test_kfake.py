@@ -28,9 +28,12 @@ def test_it_runs_to_its_end(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     by_case = {row["case"]: row for row in report["by_case"]}
     assert set(by_case) == set(CASES)
     assert by_case["offsets.commit_and_fetch"]["equal"] > 20
-    # It serves other versions of the APIs than Kafka: a difference, and none that is klamm's to explain.
-    assert by_case["api_versions.advertised"]["unexplained"] > 0
+    # It advertises other versions than Kafka, which is its choice. klamm's documented differences do not apply to it.
+    assert by_case["api_versions.advertised"]["unexplained"] == 0
     assert report["explained"] == 0
+    assert "OffsetCommit/fails/" not in " ".join(
+        cause["id"] for cause in report["causes"] if cause["grade"] == "serious"
+    )
     assert status == 1
     for name in ("upkeep.retention_bytes", "quorum.votes"):
         assert by_case[name]["cut"], name

@@ -1,0 +1,195 @@
+"""Runs the chosen cases on both servers, judges each one, and collects the part of the report that they fill."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from compat.harness.external import ExternalTarget
+from compat.harness.releases import RELEASES
+from compat.kit import pairs
+from compat.kit.coverage import Errors, coverage
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import SPECIAL, CaseFunction
+from compat.kit.differential.comparing import Difference, compare
+from compat.kit.differential.known import KNOWN, explanation
+from compat.kit.differential.recorded import RECORDED, RecordedKafka
+from compat.kit.differential.step import Step
+from compat.kit.findings.allowances import Allowances
+from compat.kit.findings.causes import Causes
+from compat.kit.findings.grades import Grade, rank
+from compat.kit.findings.judge import Finding, Verdict, judge
+from compat.kit.matrix import Matrix
+from compat.kit.random_search import search
+from compat.kit.running import CaseResult, run_case, warm_up
+from klamm.kproto.release import KAFKA_VERSION
+
+_NEWER_GROUPS: Final = (
+    "everyday.consumer_group",
+    "everyday.share_group",
+    "consumer_groups.",
+    "share_",
+    "streams_",
+    "dead_",
+)
+_ORDER: Final = (("odd_frames.",), ("random_requests.",), _NEWER_GROUPS)
+"""The beginnings of the names of the cases that are most likely to bring a server down, most likely first."""
+
+
+class RandomRequests(NamedTuple):
+    """The options of `--random`."""
+
+    count_per_version: int
+    seed: int
+    apis: Sequence[str]
+
+
+def is_klamm_against_kafka(wanted: pairs.PairSpec) -> bool:
+    """Return whether klamm's documented differences apply."""
+    return wanted.left == "klamm" and not wanted.has_address and wanted.right.startswith(("kafka", RECORDED))
+
+
+def reference_name(name: str) -> str:
+    """Return the full name of a reference, such as "Kafka 3.9.1" for `kafka-3.9`."""
+    if name == RECORDED:
+        return RecordedKafka.name
+    release = RELEASES.get(name.removeprefix("kafka-"))
+    return f"Kafka {KAFKA_VERSION}" if name == "kafka" else f"Kafka {release.version}" if release else name
+
+
+def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | None:
+    """Return what the tested server may do differently, or None if both have the same settings and versions."""
+    is_identical = {wanted.left, wanted.right} <= {"klamm", "kafka", RECORDED}
+    return None if is_identical else Allowances(pair)
+
+
+class CaseRuns:
+    """One pass over the cases. `rerun` is the command line that selects the same servers."""
+
+    def __init__(self, wanted: pairs.PairSpec, is_short: bool, rerun: str, note: Callable[[str], None]) -> None:
+        self._wanted, self._is_short, self._note = wanted, is_short, note
+        self._known = KNOWN if is_klamm_against_kafka(wanted) else ()
+        self._card, self._errors, self._causes, self._matrix = Card(self._known), Errors(), Causes(rerun), Matrix()
+        self._broken: dict[str, str] = {}
+        self._allowed: Counter[str] = Counter()
+        self._not_repeated: list[dict[str, str]] = []
+        self._needs_live_kafka: list[str] = []
+
+    def run(self, cases: Mapping[str, CaseFunction], random: RandomRequests) -> dict[str, Any]:
+        """Return the report without the client suites."""
+        wanted, card = self._wanted, self._card
+        report: dict[str, Any] = {"reference": reference_name(wanted.right)}
+        usual = sorted((name for name in cases if name not in SPECIAL), key=_turn)
+        if usual or random.count_per_version:
+            with pairs.running(wanted, ends=self._broken) as pair:
+                report |= {"target_name": pair.left.name, "against_name": pair.right.name}
+                if prefix := pair.plan().prefix:
+                    report["prefix"] = prefix
+                    self._note(f"the cases change only what begins with {prefix}, and remove it at the end\n")
+                self._causes.add_about_topics(pair.left)
+                self._run_cases(pair, {name: cases[name] for name in usual})
+                if random.count_per_version:
+                    report["random"] = search(
+                        pair, card, random.count_per_version, random.seed, self._note, random.apis
+                    )
+                report |= coverage(pair, card)
+        for kind, settings in pairs.KINDS.items():
+            special = {name: case for name, case in cases.items() if SPECIAL.get(name) == kind}
+            if special and wanted.has_address:
+                for name in special:
+                    card.add(name, [], [], "it takes a broker with settings of its own")
+            elif special:
+                with pairs.running(wanted, settings, self._broken) as pair:
+                    self._run_cases(pair, special)
+        causes = self._causes.as_json()
+        return report | {
+            **card.as_json(),
+            "errors": self._errors.as_json(),
+            "broken": self._broken,
+            "left_out": len(cases) - card.cases,
+            "causes": causes,
+            "grades": {str(grade): sum(cause["grade"] == grade for cause in causes) for grade in Grade},
+            **(self._matrix.as_json(report["advertised"]) if "advertised" in report else {}),
+            "allowed": dict(self._allowed.most_common()),
+            "not_repeated": self._not_repeated,
+            "needs_live_kafka": self._needs_live_kafka,
+        }
+
+    def _run_cases(self, pair: pairs.Pair, cases: Mapping[str, CaseFunction]) -> None:
+        warm_up(pair)
+        allowances = allowances_for(self._wanted, pair)
+        plan, second_plan = pair.plan(is_short=self._is_short), pair.plan(is_short=self._is_short)
+        for number, (name, case) in enumerate(cases.items(), 1):
+            self._note(f"{number}/{len(cases)} {name}")
+            ran = run_case(pair, name, case, plan)
+            verdict = judge(ran, allowances, partial(self._is_known, name))
+            is_there = not isinstance(pair.left, ExternalTarget) or pair.left.is_there(pair.timeout_s)
+            is_new = any(not self._causes.has(finding.cause, finding.grade) for finding in verdict.findings)
+            if is_new and is_there and self._wanted.has_address:
+                ran, verdict = self._confirmed(verdict, run_case(pair, name, case, second_plan), allowances)
+            self._add(ran, verdict, is_strict=allowances is None)
+            if not is_there:
+                self._broken[name] = f"{pair.left.name} was gone after this case; the rest was not asked"
+                self._causes.add_outage(name)
+                break
+
+    def _is_known(self, case: str, target: Step, reference: Step) -> bool:
+        differences = compare(case, [target], [reference]) if self._known else []
+        return bool(differences) and all(explanation(one, self._known) for one in differences)
+
+    def _confirmed(self, first: Verdict, ran: CaseResult, allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
+        """Judge a second run of a case. A new cause counts only if both runs show it, so timing does not decide."""
+        seen = {finding.cause: finding for finding in first.findings}
+        verdict = judge(ran, allowances, is_repeated=lambda one: one.cause in seen or self._causes.has(one.cause))
+        gone = seen.keys() - {finding.cause for finding in verdict.findings}
+        self._not_repeated += [
+            self._causes.describe(seen[cause]) for cause in sorted(gone) if not self._causes.has(cause)
+        ]
+        return ran, verdict
+
+    def _add(self, ran: CaseResult, verdict: Verdict, *, is_strict: bool) -> None:
+        targets, references = [pair[0] for pair in verdict.steps], [pair[1] for pair in verdict.steps]
+        differences = compare(ran.name, targets, references) if is_strict else _differences(verdict)
+        more = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
+        self._card.add(ran.name, targets, differences, ran.cut, verdict.skipped, more)
+        self._card.texts.add(ran.name, targets, references)
+        self._errors.add(references)
+        self._causes.add(verdict.findings)
+        self._matrix.add(ran.name, verdict)
+        self._allowed += verdict.allowed
+        if any("needs a live Kafka" in reason for reason in (ran.cut, *verdict.skipped, *verdict.not_counted)):
+            self._needs_live_kafka.append(ran.name)
+        if ran.broken:
+            self._broken[ran.name] = ran.broken
+
+
+def _turn(case: str) -> tuple[list[bool], bool]:
+    """Return a sort key that puts the risky cases last. Within each group, the everyday cases come first."""
+    return [case.startswith(names) for names in _ORDER], not case.startswith("everyday.")
+
+
+def _differences(verdict: Verdict) -> list[Difference]:
+    places = {target.number: index for index, (target, _) in enumerate(verdict.steps)}
+    return [
+        Difference(case, places[step.number], step.api, step.version, step.note, one.path, one.target, one.reference)
+        for case, step, _, one, _, _ in verdict.findings
+    ]
+
+
+def _by_cause(findings: Sequence[Finding]) -> dict[str, dict[str, Any]]:
+    """Return the worst grade, the number of responses and the (API, version, grade) rows of each cause."""
+    grouped: dict[str, list[Finding]] = {}
+    for finding in findings:
+        grouped.setdefault(finding.cause, []).append(finding)
+    return {
+        cause: {
+            "grade": str(min((one.grade for one in group), key=rank)),
+            "responses": len({one.target.number for one in group}),
+            "versions": [
+                list(row) for row in sorted({(one.target.api, one.target.version, str(one.grade)) for one in group})
+            ],
+        }
+        for cause, group in grouped.items()
+    }

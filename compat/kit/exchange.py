@@ -1,0 +1,80 @@
+"""`--exchange CASE:STEP`: repeats one exchange, and prints its request and both servers' responses in full."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from compat.kit import pairs
+from compat.kit.case_runs import allowances_for, reference_name
+from compat.kit.differential.cases import SPECIAL, all_cases
+from compat.kit.differential.step import Skipped, Step
+from compat.kit.findings.judge import Finding, judge
+from compat.kit.findings.sentences import error_text, sentence, values_of
+from compat.kit.running import run_case, warm_up
+from compat.kit.text import printable
+from klamm.kproto.json_form import to_json
+
+
+def parse(text: str) -> tuple[str, int]:
+    """Return the case and the step's number. Raises ValueError."""
+    match = re.fullmatch(r"(.+):([1-9][0-9]{0,5})", text)
+    if match is None:
+        raise ValueError(f"--exchange {text} must have the form CASE:STEP, for example fetch.offsets:3")
+    if match[1] not in all_cases():
+        raise ValueError(f"no case is called {match[1]}; --list names them")
+    return match[1], int(match[2])
+
+
+def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tuple[str, bool]:
+    """Run a case up to one step. Return the text to print, and whether the step shows a difference.
+
+    The earlier steps run too, because they create the state that the step depends on. Raises ValueError if the step
+    cannot be compared.
+    """
+    if case in SPECIAL and wanted.has_address:
+        raise ValueError(f"{case} needs a broker with special settings, so it cannot run on a running server")
+    with pairs.running(wanted, pairs.KINDS.get(SPECIAL.get(case, ""), pairs.SETTINGS)) as pair:
+        warm_up(pair)
+        ran = run_case(pair, case, all_cases()[case], pair.plan(is_short=is_short)._replace(last_step=number))
+        verdict = judge(ran, allowances_for(wanted, pair))
+    steps = next((steps for steps in verdict.steps if steps[0].number == number), None)
+    if steps is None:
+        taken = ran.all_steps[0]
+        if len(taken) < number:
+            raise ValueError(f"{case} ended after step {len(taken)}" + (f": {ran.cut}" if ran.cut else ""))
+        outcome = taken[number - 1].outcome
+        reason = outcome.reason if isinstance(outcome, Skipped) else [*verdict.not_counted, *verdict.skipped][0]
+        raise ValueError(f"step {number} of {case} is not compared: {reason}")
+    findings = [finding for finding in verdict.findings if finding.target.number == number]
+    lines = _lines(case, *steps, findings, (wanted.left, reference_name(wanted.right)))
+    return printable("\n".join(lines)) + "\n", bool(findings)
+
+
+def _lines(case: str, target: Step, reference: Step, findings: list[Finding], names: tuple[str, str]) -> Iterator[str]:
+    yield f"{case}, step {target.number}: {target.api} v{target.version}, {target.note}"
+    if target.sent is not None:
+        request, version = target.sent.request, target.sent.version
+        yield f"\nRequest:\n{_as_text(to_json(request, version, request.__schema__.is_flexible(version)))}"
+    for name, step in zip(names, (target, reference), strict=True):
+        yield f"\nResponse of {name}:\n{_as_text(step.outcome)}"
+        yield from (f"{path.lstrip('.')}: {words}" for path, words in step.texts)
+    for finding in findings:
+        yield f"\n[{finding.grade}] {sentence(finding)} {finding.effect}"
+        yield from (f"  {name}: {value}" for name, value in zip(names, values_of(finding), strict=True))
+    if not findings:
+        yield "\nThe responses are equal, apart from what a server may choose."
+
+
+def _as_text(value: Any) -> str:
+    return json.dumps(_with_error_names(value), indent=2, ensure_ascii=False)
+
+
+def _with_error_names(value: Any, key: str = "") -> Any:
+    if isinstance(value, dict):
+        return {name: _with_error_names(item, name) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_with_error_names(item) for item in value]
+    return error_text(value) if key.lower().endswith("errorcode") and value else value

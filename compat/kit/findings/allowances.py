@@ -1,0 +1,205 @@
+"""What a correct server may do differently from the reference, because of its settings, its size or its speed.
+
+Each rule looks at one mismatch, and returns the reason if it is allowed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from compat.harness.external import ExternalTarget
+from compat.kit.client_versions import clients, negotiated
+from compat.kit.differential.run import TRANSIENT
+from compat.kit.differential.step import ROUND, Step
+from compat.kit.findings.mismatches import Kind, Mismatch
+from compat.kit.guard.rules import TOPIC, as_list, structs
+from compat.kit.pairs import Pair
+from klamm.kproto import errors
+from klamm.kproto.apis import APIS
+
+ADVERTISED: Final = "a server chooses which APIs, versions and features it advertises"
+SETTINGS: Final = "it depends on the server's settings"
+BROKERS: Final = "it depends on the number or the ids of the server's brokers"
+SPEED: Final = "it depends on the server's speed"
+INTERNALS: Final = "it depends on how the server stores its own state"
+PARTITIONS: Final = "without CreateTopics, a topic has more partitions than the case asks for"
+OPTIONAL: Final = "the protocol leaves this to the server"
+
+_FIELDS: Final[Mapping[str, str]] = {
+    **dict.fromkeys(
+        ("rack", "clientHost", "logDir", "heartbeatIntervalMs", "acquisitionLockTimeoutMs", "acceptableRecoveryLag",
+         "acceptableRecoveryLagLegacy", "taskOffsetIntervalMs", "authorizedOperations", "topicAuthorizedOperations",
+         "clusterAuthorizedOperations", "mechanisms", "totalBytes", "usableBytes"),
+        SETTINGS,
+    ),
+    **dict.fromkeys(("statusDetail", "sessionId"), OPTIONAL),
+}  # fmt: skip
+"""Fields that may have any value."""
+
+_STEPS: Final[Mapping[str, tuple[str, str]]] = {
+    "groups.internal_topics": (".*", INTERNALS),
+    "produce.internal_topics": (".*", INTERNALS),
+    "metadata.describe_quorum": (".*", INTERNALS),
+    "random_requests.DescribeQuorum": (".*", INTERNALS),
+    "pending_offsets.wrong_commits": ("another id", INTERNALS),  # whether two groups share a partition
+    "transactions.offsets": ("with offsets", INTERNALS),
+    "configs.broker_loggers": (".*", SETTINGS),
+    "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
+}
+"""The notes of steps in which any valid response is allowed, with the reason, by case."""
+
+_STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
+    "fetch_kinds.sessions_whose_topic_is_replaced": ("made anew.*|closed", BROKERS),  # it may get another leader
+    "streams_groups.refused_topics": (".*", BROKERS),  # it asks for more replicas than one broker can hold
+    "groups.rejected_requests_to_new_groups": ("no protocols", SPEED),
+}
+"""Like `_STEPS`, for a server with several brokers."""
+_WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
+"""Cases that list topics for which they have not chosen a partition count."""
+
+_BY_SETTINGS: Final = {
+    errors.SECURITY_DISABLED, errors.UNSUPPORTED_SASL_MECHANISM, errors.ILLEGAL_SASL_STATE,
+    errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
+    errors.THROTTLING_QUOTA_EXCEEDED, errors.GROUP_MAX_SIZE_REACHED,
+}  # fmt: skip
+"""Errors that one server may send and the other not, because a setting decides."""
+_USUAL_SESSION_MS: Final = range(10_000, 60_001)
+_USUAL_TRANSACTION_MS: Final = range(1_000, 60_001)
+_BROKER_RESOURCES: Final = (4, 8)
+_TOPIC_SOURCE: Final = 1
+_BROKER_ID_FIELDS: Final = ("broker_ids", "replicas", "broker_id", "replica_id")
+
+
+class Allowances:
+    """The allowances between two servers."""
+
+    def __init__(self, pair: Pair) -> None:
+        external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
+        self._pinned = {name for target in external for name in target.topics.pinned}
+        self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
+        self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
+        self._has_spare_partitions = any(target.topics.auto_created_partitions > 1 for target in external)
+        served = {
+            APIS[key].name: (span.start, span.stop - 1) for key, span in pair.served[""][0].items() if key in APIS
+        }
+        picks = [negotiated(client["versions"], served) for client in clients().values()]
+        self._oldest_in_use = {api: min(each.get(api, 99) for each in picks) for each in picks for api in each}
+
+    def is_outdated(self, api: str, version: int) -> bool:
+        """Return whether all common clients would pick a newer version of an API with the tested server."""
+        return bool(version < self._oldest_in_use.get(api, 0))
+
+    def reason(self, case: str, step: Step, mismatch: Mismatch) -> str:
+        """Return the reason if a mismatch is allowed, or else ""."""
+        if mismatch.kind == Kind.FAILURE:
+            return ""
+        request = step.sent.request if step.sent else None
+        notes, reason = _STEPS.get(case) or (self._is_cluster and _STEPS_ON_CLUSTERS.get(case)) or ("", "")
+        if reason and re.fullmatch(notes, step.request):
+            return reason
+        if self._is_cluster and step.api == "DescribeGroups" and _is_unknown_group(mismatch.entries[0]):
+            return SPEED  # a new group is listed only once its first record has been replicated
+        if self._has_other_brokers and any(broker_id >= 0 for broker_id in _broker_ids(request)):
+            return BROKERS
+        if mismatch.kind == Kind.ERROR:
+            return self._of_error(step, request, mismatch)
+        if step.api == "ApiVersions":
+            return "" if mismatch.field == "throttleTimeMs" else ADVERTISED
+        return self._of_config(step, mismatch) or self._of_topic(case, step, request, mismatch) or _of_field(mismatch)
+
+    def _of_error(self, step: Step, request: Any, mismatch: Mismatch) -> str:
+        codes = {mismatch.target, mismatch.reference}
+        if codes & _BY_SETTINGS:
+            return SETTINGS
+        if codes == {errors.NONE, errors.MEMBER_ID_REQUIRED}:
+            return OPTIONAL
+        if mismatch.target == errors.NONE and mismatch.reference in TRANSIENT - {errors.NOT_LEADER_OR_FOLLOWER}:
+            return SPEED
+        if errors.INVALID_SESSION_TIMEOUT in codes and _is_beyond(request, "session_timeout_ms", _USUAL_SESSION_MS):
+            return SETTINGS
+        if codes & {errors.INVALID_TRANSACTION_TIMEOUT, errors.COORDINATOR_NOT_AVAILABLE} and _is_beyond(
+            request, "transaction_timeout_ms", _USUAL_TRANSACTION_MS
+        ):
+            return SETTINGS
+        if errors.OFFSET_METADATA_TOO_LARGE in codes:
+            return SETTINGS
+        if (
+            self._is_cluster
+            and errors.INVALID_REPLICATION_FACTOR in codes
+            and max(_values(request, "replication_factor"), default=0) > 1
+        ):
+            return BROKERS
+        if self._has_spare_partitions and mismatch.reference == errors.UNKNOWN_TOPIC_OR_PARTITION:
+            row = mismatch.entries[1]
+            return PARTITIONS if 0 < row.get("partitionIndex", row.get("index", row.get("partition", 0))) < 100 else ""
+        if step.api == "Metadata" and (step.version < 4 or request.allow_auto_topic_creation):
+            waiting = {errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION, errors.LEADER_NOT_AVAILABLE}
+            return (
+                SETTINGS if codes <= waiting and step.request not in ("one", "two") and ROUND not in step.note else ""
+            )
+        return ""
+
+    def _of_config(self, step: Step, mismatch: Mismatch) -> str:
+        """Allow any default of a setting. Only values that a case has set on its own topic must be equal."""
+        if ".configs" not in mismatch.path or step.api not in ("DescribeConfigs", "CreateTopics"):
+            return ""
+        if mismatch.kind in (Kind.MISSING, Kind.EXTRA) and mismatch.field == "configs":
+            entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
+            return "" if entry.get("configSource") == _TOPIC_SOURCE and mismatch.kind == Kind.MISSING else SETTINGS
+        if ".synonyms" in mismatch.path:
+            return SETTINGS
+        if mismatch.field in ("value", "configSource", "isSensitive"):
+            ours, theirs = (entry.get("configSource") == _TOPIC_SOURCE for entry in mismatch.entries)
+            return "" if theirs or (ours and mismatch.entries[0].get("name") not in self._pinned) else SETTINGS
+        return ""
+
+    def _of_topic(self, case: str, step: Step, request: Any, mismatch: Mismatch) -> str:
+        """Allow the server's defaults for the partition count and the replication factor."""
+        if mismatch.field in ("numPartitions", "replicationFactor") and -1 in _values(
+            request, "num_partitions", "replication_factor"
+        ):
+            return SETTINGS
+        if mismatch.field == "partitions" and mismatch.kind == Kind.EXTRA:
+            if mismatch.entries[1].get("isInternal") or str(mismatch.entries[1].get("name")).startswith("__"):
+                return INTERNALS
+            if case in _WITH_DEFAULT_PARTITIONS:
+                return SETTINGS
+            if self._has_spare_partitions and step.api in ("Metadata", "DescribeTopicPartitions"):
+                return PARTITIONS
+        return ""
+
+
+def _of_field(mismatch: Mismatch) -> str:
+    if mismatch.field == "configResources":
+        entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
+        return BROKERS if isinstance(entry, dict) and entry.get("resourceType") != TOPIC else ""
+    if mismatch.field == "throttleTimeMs" and mismatch.target > 0:
+        return SETTINGS
+    if mismatch.field == "leaderEpoch" and all(isinstance(one, int) and one >= 0 for one in mismatch[3:5]):
+        return INTERNALS
+    return _FIELDS.get(mismatch.field, "")
+
+
+def _is_unknown_group(entry: Any) -> bool:
+    return isinstance(entry, dict) and entry.get("groupState") == "Dead"
+
+
+def _values(request: Any, *fields: str) -> list[Any]:
+    """Return the values of all fields with these names, at any depth of a request."""
+    if request is None:
+        return []
+    return [one for each in structs(request) for name in fields for one in as_list(getattr(each, name, None) or ())]
+
+
+def _broker_ids(request: Any) -> Iterator[int]:
+    yield from (value for value in _values(request, *_BROKER_ID_FIELDS) if isinstance(value, int))
+    for row in getattr(request, "resources", ()):
+        if getattr(row, "resource_type", TOPIC) in _BROKER_RESOURCES and re.fullmatch(r" ?[0-9]+ ?", row.resource_name):
+            yield int(row.resource_name)
+
+
+def _is_beyond(request: Any, field: str, usual: range) -> bool:
+    """Return whether a request has a positive timeout that a server's owner may reasonably rule out or allow."""
+    return any(value > 0 and value not in usual for value in _values(request, field))

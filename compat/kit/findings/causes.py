@@ -1,0 +1,161 @@
+"""Groups the findings of all cases by cause, and ranks the causes."""
+
+from __future__ import annotations
+
+import shlex
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from compat.harness.external import ExternalTarget
+from compat.kit.findings import record_sets
+from compat.kit.findings.grades import Grade, rank
+from compat.kit.findings.judge import Finding
+from compat.kit.findings.mismatches import Kind
+from compat.kit.findings.sentences import sentence, values_of
+from klamm.kproto import errors
+
+_OTHER_REQUESTS_MAX: Final = 8
+_ABOUT_DATA: Final = (*record_sets.CONTENT, "committedValues", "latestValues", "committedOffset", "baseOffset")
+
+
+class Causes:
+    """The findings of a run. `rerun` is the command line that `--exchange` must be appended to."""
+
+    def __init__(self, rerun: str = "klamm compat run") -> None:
+        self._rerun = rerun
+        self._findings: dict[str, list[Finding]] = defaultdict(list)
+        self._of_the_server: list[dict[str, Any]] = []
+
+    def has(self, cause: str, grade: Grade = Grade.COSMETIC) -> bool:
+        """Return whether a cause has been found with this grade or a worse one."""
+        return cause in self._findings and rank(_example(self._findings[cause]).grade) <= rank(grade)
+
+    def describe(self, finding: Finding) -> dict[str, str]:
+        """Return a finding that belongs to no cause, for the report."""
+        return {
+            "id": finding.cause,
+            "case": finding.case,
+            "summary": sentence(finding),
+            "command": self._command(finding),
+        }
+
+    def add_about_topics(self, target: object) -> None:
+        """Add a cause if the server lacks CreateTopics. No response counts as different for that."""
+        if isinstance(target, ExternalTarget) and target.topics.lacks_create_topics:
+            effect = "Admin clients cannot create topics. The kit has skipped the cases that choose a topic's settings."
+            summary = "The server does not advertise CreateTopics."
+            example = {"api": "ApiVersions", "target": "no CreateTopics", "reference": "CreateTopics"}
+            command = f"{self._rerun} --exchange api_versions.advertised:1"
+            self._of_the_server.append(_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command))
+
+    def add_outage(self, case: str) -> None:
+        summary = f"The server stopped responding during the case {case}."
+        example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
+        command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
+        effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
+        self._of_the_server.append(_row("server/gone", Grade.SERIOUS, summary, effect, example, command))
+
+    def _command(self, finding: Finding) -> str:
+        return f"{self._rerun} --exchange {shlex.quote(f'{finding.case}:{finding.target.number}')}"
+
+    def add(self, findings: Iterable[Finding]) -> None:
+        for finding in findings:
+            # Only the mismatch is needed later, and whole responses can be large.
+            target, reference = (
+                finding.target._replace(outcome=None, sent=None),
+                finding.reference._replace(outcome=None),
+            )
+            mismatch = finding.mismatch._replace(entries=({}, {}))
+            self._findings[finding.cause].append(
+                finding._replace(target=target, reference=reference, mismatch=mismatch)
+            )
+
+    def as_json(self) -> list[dict[str, Any]]:
+        """Return the causes, worst first. A field that differs only along with another cause is merged into it."""
+        merged: list[tuple[list[Finding], list[Finding]]] = []
+        for findings in sorted(self._findings.values(), key=_order):
+            main = next((pair for pair in merged if _is_part_of(findings, pair[0])), None)
+            if main is None:
+                merged.append((findings, []))
+            else:
+                main[1].append(_example(findings))
+        rows = [*self._of_the_server, *(self._merged_row(findings, parts) for findings, parts in merged)]
+        return sorted(rows, key=lambda row: rank(row["grade"]))
+
+    def _merged_row(self, findings: list[Finding], parts: list[Finding]) -> dict[str, Any]:
+        example = _example(findings)
+        step, versions = example.target, defaultdict(set)
+        for finding in findings:
+            versions[finding.target.api].add(finding.target.version)
+        worst = [finding for finding in findings if finding.grade == example.grade]
+        notes = dict.fromkeys(
+            f"{one.case}: {one.target.request[:100]}" for one in worst if one.target.request != step.request
+        )
+        target, reference = values_of(example)
+        shown = {"case": example.case, "step": step.number, "api": step.api, "version": step.version}
+        shown |= {
+            "request": step.request,
+            "path": example.mismatch.path.lstrip("."),
+            "target": target,
+            "reference": reference,
+        }
+        summary = sentence(example, len(versions))
+        return _row(example.cause, example.grade, summary, example.effect, shown, self._command(example)) | {
+            "responses": len(_steps(findings)),
+            "cases": sorted({finding.case for finding in findings}),
+            "versions": {api: sorted(numbers) for api, numbers in sorted(versions.items())},
+            "other_requests": list(notes)[:_OTHER_REQUESTS_MAX],
+            "also": [{"id": part.cause, "field": part.mismatch.field} for part in parts],
+        }
+
+
+def _row(
+    cause: str, grade: Grade, summary: str, effect: str, example: Mapping[str, Any], command: str
+) -> dict[str, Any]:
+    blank = {"case": "", "step": 0, "api": "", "version": 0, "request": "", "path": ""}
+    return {
+        "id": cause,
+        "grade": str(grade),
+        "summary": summary,
+        "effect": effect,
+        "example": {**blank, **example},
+        "command": command,
+        "responses": 0,
+        "cases": [],
+        "versions": {},
+        "other_requests": [],
+        "also": [],
+    }
+
+
+def _example(findings: list[Finding]) -> Finding:
+    """Return the first finding of the worst grade, from an `everyday` case if possible."""
+    return min(findings, key=lambda finding: (rank(finding.grade), not finding.case.startswith("everyday.")))
+
+
+def _steps(findings: list[Finding]) -> set[tuple[str, int]]:
+    return {(finding.case, finding.target.number) for finding in findings}
+
+
+def _order(findings: list[Finding]) -> tuple[int, bool, int, int, str]:
+    """Within a grade, wrong data comes first, and then the causes that affect the most cases."""
+    example = _example(findings)
+    is_about_data = example.mismatch.kind == Kind.RECORDS or example.mismatch.field in _ABOUT_DATA
+    cases = len({finding.case for finding in findings if finding.grade == example.grade})
+    is_first = is_about_data and example.grade == Grade.SERIOUS
+    return rank(example.grade), not is_first, -cases, -len(_steps(findings)), example.cause
+
+
+def _is_part_of(findings: list[Finding], others: list[Finding]) -> bool:
+    """Return whether `findings` differ only along with `others`, as an end offset does with a lost record."""
+    one, other = _example(findings), _example(others)
+    if one.mismatch.kind == other.mismatch.kind == Kind.ERROR and other.mismatch.reference == errors.NONE:
+        # A server that fails valid requests with an error also sends it where Kafka has another one.
+        versions = [{(each.target.api, each.target.version) for each in group} for group in (findings, others)]
+        return bool(one.mismatch.target == other.mismatch.target and versions[0] <= versions[1])
+    if not {one.mismatch.kind, other.mismatch.kind}.isdisjoint((Kind.ERROR, Kind.FAILURE, Kind.STUCK)):
+        return False
+    if (one.grade == Grade.COSMETIC) != (other.grade == Grade.COSMETIC) or one.grade == Grade.COSMETIC:
+        return _steps(findings) == _steps(others)
+    return _steps(findings) <= _steps(others)

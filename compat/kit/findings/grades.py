@@ -1,0 +1,90 @@
+"""Grades a mismatch by what a real client would do with it."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from compat.harness.bounded_wire import RESPONSE_TO_ACKS_0
+from compat.kit.differential.run import TRANSIENT
+from compat.kit.differential.step import Step
+from compat.kit.findings import client_use
+from compat.kit.findings.mismatches import Kind, Mismatch, is_failure
+from compat.kit.findings.ordinary import is_ordinary
+from klamm.kproto import errors
+
+
+class Grade(StrEnum):
+    """The grades, worst first."""
+
+    SERIOUS = "serious"
+    UNUSUAL = "unusual"
+    COSMETIC = "cosmetic"
+
+
+MEANINGS: Final = {
+    Grade.SERIOUS: "loses data or breaks ordinary clients",
+    Grade.UNUSUAL: "wrong only for unusual or invalid requests",
+    Grade.COSMETIC: "makes no difference to clients",
+}
+_IGNORED: Final = "Clients do not act on this."
+
+
+def rank(grade: str) -> int:
+    """Return 0 for the worst grade, and higher numbers for the milder ones."""
+    return list(Grade).index(Grade(grade))
+
+
+def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
+    """Return the grade, and a sentence about the effect on clients."""
+    grade = Grade.SERIOUS if is_ordinary(case, step.request) else Grade.UNUSUAL
+    if mismatch.kind == Kind.ERROR:
+        return _of_error(grade, mismatch.target, mismatch.reference)
+    if mismatch.kind == Kind.FAILURE:
+        if not is_failure(mismatch.target):
+            return Grade.COSMETIC, "Clients do not rely on Kafka's failure to respond."
+        if mismatch.target == RESPONSE_TO_ACKS_0:
+            return grade, "Clients expect no response, so all later responses on the connection are off by one."
+        return grade, "A client loses the connection and all requests that are pending on it."
+    if mismatch.kind == Kind.STUCK:
+        return grade, "A client that waits for the same thing makes no progress."
+    effect = _use_of(step, mismatch)
+    if effect is None:
+        return Grade.COSMETIC, _IGNORED
+    # Only the everyday cases accept every generation number and leader that clients accept.
+    is_certain = step.api in client_use.FIELDS and (step.api != "JoinGroup" or case.startswith("everyday."))
+    return grade if is_certain else Grade.UNUSUAL, effect
+
+
+def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
+    if any({target, reference} <= codes for codes in client_use.SAME_REACTION):
+        return Grade.COSMETIC, "Clients react to both in the same way."
+    if reference == errors.UNKNOWN_SERVER_ERROR:
+        return Grade.COSMETIC, "Kafka itself fails unexpectedly here, so clients do not rely on its response."
+    if reference in client_use.ERRORS:
+        return grade, client_use.ERRORS[reference]
+    if target == errors.NONE:
+        return grade, "The client is told that a request has succeeded although it must be rejected."
+    if errors.info(target).retriable or target in TRANSIENT:
+        return grade, "Clients retry this error until they time out."
+    if reference == errors.NONE:
+        return grade, "The application gets an error."
+    return Grade.UNUSUAL, "The application gets another kind of error."
+
+
+def _use_of(step: Step, mismatch: Mismatch) -> str | None:
+    """Return what clients do with the field, or None if they ignore the mismatch."""
+    field, api = mismatch.field, step.api.partition(" ")[0]
+    if mismatch.is_beside_error or mismatch.kind in (Kind.NULL, Kind.ORDER) or field in client_use.INFORMATIVE:
+        return None
+    if api not in client_use.FIELDS or not field:
+        return "Applications and tools can read this field."
+    uses = client_use.FIELDS[api]
+    if api == "Fetch" and field in client_use.ONLY_READ_COMMITTED:
+        return uses[field] if step.sent and getattr(step.sent.request, "isolation_level", 0) == 1 else None
+    if api == "OffsetFetch" and mismatch.kind in (Kind.MISSING, Kind.EXTRA):
+        entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
+        if all(row.get("committedOffset") == -1 for row in entry.get("partitions", [entry])):
+            return None  # a partition without a committed offset may be left out
+    outer = mismatch.path.split(".")[1].partition("[")[0]
+    return uses.get(field) or (uses.get(outer) if outer in ("latestValues", "owners") else None)

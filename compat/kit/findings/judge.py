@@ -1,0 +1,264 @@
+"""Decides which steps of a case count, and what they show.
+
+After a write has gone differently on the two servers, their states differ, and so may every later response about the
+same topic, group or transactional id. Such a later step counts only if its responses are equal anyway, or if it sends a
+request that is invalid in every state.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from difflib import SequenceMatcher
+from typing import Final, NamedTuple
+
+from compat.kit.coverage import error_codes_in
+from compat.kit.differential.run import NEEDS_LIVE_KAFKA
+from compat.kit.differential.step import SILENT, STOPPED, Skipped, Step
+from compat.kit.findings.allowances import Allowances
+from compat.kit.findings.grades import Grade, grade_of
+from compat.kit.findings.mismatches import Kind, Mismatch, Variables, is_failure, mismatches
+from compat.kit.findings.ordinary import SETUP
+from compat.kit.guard.rules import READS
+from compat.kit.running import CaseResult
+from klamm.kproto import errors
+
+FOLLOWS: Final = "it follows from an earlier difference in the case"
+NOT_REPEATED: Final = "the difference appeared in only one of two runs of the case"
+GOES_ON: Final = "the case goes on"
+"""The reference's outcome in a step at which the case stopped on the tested server."""
+
+_INVALID_IN_ANY_STATE: Final = frozenset({
+    errors.CORRUPT_MESSAGE, errors.INVALID_RECORD, errors.INVALID_REQUEST, errors.INVALID_TOPIC_EXCEPTION,
+    errors.INVALID_CONFIG, errors.INVALID_REQUIRED_ACKS, errors.MESSAGE_TOO_LARGE, errors.INVALID_TIMESTAMP,
+    errors.UNSUPPORTED_COMPRESSION_TYPE, errors.INVALID_GROUP_ID, errors.INVALID_SESSION_TIMEOUT,
+    errors.INVALID_REPLICATION_FACTOR, errors.INVALID_TRANSACTION_TIMEOUT, errors.OFFSET_METADATA_TOO_LARGE,
+    errors.INVALID_REGULAR_EXPRESSION,
+})  # fmt: skip
+_STATE_FIELDS: Final = ("producerEpoch", "sessionId", "memberEpoch", "generationId", "leader", "numPartitions")
+"""Fields whose value, even if clients accept any, shows that the two servers' states have parted."""
+_BUMPS_EPOCH_SINCE: Final = 5
+"""Since this version, EndTxn also raises the producer's epoch, so no other version has the same effect."""
+
+
+class Finding(NamedTuple):
+    """One mismatch that counts, with the steps of both servers."""
+
+    case: str
+    target: Step
+    reference: Step
+    mismatch: Mismatch
+    grade: Grade
+    effect: str
+
+    @property
+    def cause(self) -> str:
+        """The id that findings with the same cause share. It is the same in every run."""
+        api, (kind, _, field, target, reference, _, is_beside_error) = self.target.api, self.mismatch
+        if kind == Kind.FAILURE:
+            if not is_failure(target):
+                return f"{api}/responds"
+            return f"{'Produce' if 'acks=0' in target else api}/{target}".replace(" ", "-")
+        if kind == Kind.ERROR:
+            ours, theirs = errors.name_of(target), errors.name_of(reference)
+            if target == errors.NONE:
+                return f"{api}/accepts/{theirs}"
+            if reference == errors.NONE or target in (errors.UNKNOWN_SERVER_ERROR, errors.UNSUPPORTED_VERSION):
+                return f"{api}/fails/{ours}"
+            return f"error/{ours}/{theirs}"
+        if field.endswith("essage") or field == "throttleTimeMs":
+            return f"field/{field}"
+        if is_beside_error:
+            return f"{api}/fields-beside-an-error"
+        return f"{api}/{kind}/{field}".rstrip("/").replace(" ", "-")
+
+
+class Verdict(NamedTuple):
+    """The result of one case."""
+
+    steps: list[tuple[Step, Step]]
+    """The steps that count, of the tested server and of the reference."""
+    findings: list[Finding]
+    skipped: Counter[str]
+    """The number of requests that were not sent, for each reason."""
+    not_counted: Counter[str]
+    """The number of responses that do not count, for each reason."""
+    allowed: Counter[str]
+    """The number of responses that count as equal although a field differs, for each reason."""
+
+
+def judge(
+    result: CaseResult,
+    allowances: Allowances | None,
+    is_known: Callable[[Step, Step], bool] = lambda target, reference: False,
+    is_repeated: Callable[[Finding], bool] = lambda finding: True,
+) -> Verdict:
+    """Judge a case.
+
+    Without `allowances`, every difference counts. `is_known` selects the steps whose differences are documented: they
+    count, but yield no findings. A step does not count if `is_repeated` rejects one of its findings.
+    """
+    judging = _Judge(result.name, allowances, is_known, is_repeated)
+    targets, references = result.all_steps
+    responses = ([step for step in steps if step.api != STOPPED] for steps in (targets, references))
+    partners = {target.number: reference for target, reference in _aligned(*responses)}
+    for step in targets:
+        if step.number in partners:
+            judging.add(step, partners[step.number])
+        elif step.api == STOPPED and not result.broken and (step.number <= len(references) or not result.cut):
+            judging.add_stop(step)
+    return judging.verdict
+
+
+def _aligned(targets: Sequence[Step], references: Sequence[Step]) -> Iterator[tuple[Step, Step | None]]:
+    """Pair the steps. A case may take other steps on the tested server, for example after an unexpected error."""
+    ours, theirs = ([step[:3] for step in steps] for steps in (targets, references))
+    # The note of a random request is the request itself, which can contain a server's own ids.
+    if all(
+        one[:2] == other[:2] and (one[2] == other[2] or one[2][:1] == "{")
+        for one, other in zip(ours, theirs, strict=False)
+    ):
+        yield from zip(targets, references, strict=False)
+        return
+    for change, begin, end, other, _ in SequenceMatcher(None, ours, theirs, autojunk=False).get_opcodes():
+        for offset, step in enumerate(targets[begin:end]):
+            yield step, references[other + offset] if change == "equal" else None
+
+
+def _is_write(step: Step) -> bool:
+    if step.api == "Fetch":
+        return step.sent is not None and getattr(step.sent.request, "session_epoch", -1) >= 0
+    if step.api == "Metadata":
+        return step.sent is not None and bool(getattr(step.sent.request, "allow_auto_topic_creation", False))
+    return step.api not in READS and step.api != "frame"
+
+
+class _Judge:
+    def __init__(
+        self,
+        case: str,
+        allowances: Allowances | None,
+        is_known: Callable[[Step, Step], bool],
+        is_repeated: Callable[[Finding], bool],
+    ) -> None:
+        self._case, self._allowances, self._is_known, self._is_repeated = case, allowances, is_known, is_repeated
+        self._variables = Variables()
+        self._parted: dict[str, str] = {}
+        """The names whose state differs between the servers, each with the reason. "" is the state without a name."""
+        self._excuse_for_a_stop = ""
+        self.verdict = Verdict([], [], Counter(), Counter(), Counter())
+
+    def add(self, target: Step, reference: Step | None) -> None:
+        self._excuse_for_a_stop = ""
+        if reference is None:
+            self._leave_out(target, self._why_parted(target) or FOLLOWS, has_parted=True)
+        elif isinstance(target.outcome, Skipped) or isinstance(reference.outcome, Skipped):
+            self._add_skipped(target, reference)
+        elif target.outcome == reference.outcome or self._is_known(target, reference):
+            self.verdict.steps.append((target, reference))
+        else:
+            request = target.sent and target.sent.request
+            self._weigh(target, reference, mismatches(target.outcome, reference.outcome, self._variables, request))
+
+    def add_stop(self, stop: Step) -> None:
+        """Add a step for the request after which the case could not go on."""
+        api, version = (stop.sent.api, stop.sent.version) if stop.sent else ("ApiVersions", 0)
+        target = stop._replace(api=api, version=version, note=SETUP)
+        if reason := self._excuse_for_a_stop or self._why_parted(target):
+            self.verdict.not_counted[reason] += 1
+            return
+        if is_failure(stop.outcome):
+            mismatch = Mismatch(Kind.FAILURE, "", "", stop.outcome, GOES_ON)
+        elif codes := [code for code in error_codes_in(stop.outcome) if code]:
+            mismatch = Mismatch(Kind.ERROR, "", "errorCode", codes[0], errors.NONE)
+        else:
+            mismatch = Mismatch(Kind.STUCK, "", "", stop.detail or "the response lacks an entry", GOES_ON)
+        self._weigh(target, Step(api, version, SETUP, GOES_ON), [mismatch])
+
+    def _add_skipped(self, target: Step, reference: Step) -> None:
+        ours, theirs = target.outcome, reference.outcome
+        if isinstance(theirs, Skipped) or ours.substitute is None:
+            reason = (ours if isinstance(ours, Skipped) else theirs).reason
+            self.verdict.skipped[reason] += 1
+            self._excuse_for_a_stop = f"it depends on a skipped step: {reason}"
+            if (
+                isinstance(ours, Skipped) != isinstance(theirs, Skipped)
+                or getattr(ours, "substitute", None) is not None
+            ):
+                self._part(target, self._excuse_for_a_stop)
+            return
+        assert target.sent is not None
+        self.verdict.skipped[ours.reason] += 1
+        self._excuse_for_a_stop = NEEDS_LIVE_KAFKA
+        codes = [sorted(filter(None, error_codes_in(outcome))) for outcome in (ours.substitute, theirs)]
+        bumps = {version >= _BUMPS_EPOCH_SINCE for version in (target.version, target.sent.version)}
+        has_failed = is_failure(ours.substitute) != is_failure(theirs)
+        if bool(codes[0]) != bool(codes[1]) or has_failed or (target.api == "EndTxn" and len(bumps) > 1):
+            self._part(target, NEEDS_LIVE_KAFKA)
+
+    def _weigh(self, target: Step, reference: Step, found: list[Mismatch]) -> None:
+        findings, reasons = [], set()
+        for mismatch in found:
+            if reason := self._allowances and self._allowances.reason(self._case, target, mismatch):
+                if mismatch.kind in (Kind.ERROR, Kind.FAILURE, Kind.STUCK) or mismatch.field in _STATE_FIELDS:
+                    self._leave_out(target, reason, has_parted=_parts_states(mismatch, Grade.UNUSUAL))
+                    return
+                reasons.add(reason)
+            else:
+                findings.append(Finding(self._case, target, reference, mismatch, *self._grade(target, mismatch)))
+        has_parted = any(_parts_states(finding.mismatch, finding.grade) for finding in findings)
+        if findings and (reason := self._why_parted(target)):
+            findings = [finding for finding in findings if _is_independent(finding.mismatch)]
+            if not findings:
+                self._leave_out(target, reason, has_parted=has_parted)
+                return
+        if not all(map(self._is_repeated, findings)):
+            self._leave_out(target, NOT_REPEATED, has_parted=has_parted)
+            return
+        self.verdict.steps.append((target, reference))
+        self.verdict.findings.extend(findings)
+        self.verdict.allowed.update(reasons)
+        if any(finding.grade != Grade.COSMETIC or finding.mismatch.kind == Kind.ERROR for finding in findings):
+            self._excuse_for_a_stop = FOLLOWS
+        if has_parted:
+            self._part(target, FOLLOWS)
+
+    def _grade(self, target: Step, mismatch: Mismatch) -> tuple[Grade, str]:
+        grade, effect = grade_of(self._case, target, mismatch)
+        if grade == Grade.SERIOUS and self._allowances and self._allowances.is_outdated(target.api, target.version):
+            return Grade.UNUSUAL, f"{effect} However, the common clients use a newer version of this API."
+        return grade, effect
+
+    def _leave_out(self, target: Step, reason: str, *, has_parted: bool) -> None:
+        self.verdict.not_counted[reason] += 1
+        self._excuse_for_a_stop = reason
+        if has_parted:
+            self._part(target, reason)
+
+    def _part(self, step: Step, reason: str) -> None:
+        if _is_write(step):
+            for name in (step.sent and step.sent.names) or ("",):
+                self._parted.setdefault(name, reason)
+
+    def _why_parted(self, step: Step) -> str:
+        """Return the reason if the state that a step depends on differs. A request without names depends on all."""
+        names = (step.sent and step.sent.names) or self._parted
+        return next((self._parted[name] for name in sorted(names) if name in self._parted), "")
+
+
+def _parts_states(mismatch: Mismatch, grade: Grade) -> bool:
+    """Return whether a mismatch in the response to a write shows that the write had different effects."""
+    if mismatch.kind == Kind.ERROR:
+        return (
+            errors.NONE in (mismatch.target, mismatch.reference) and mismatch.target != errors.DUPLICATE_SEQUENCE_NUMBER
+        )
+    is_state = mismatch.field in _STATE_FIELDS and not mismatch.is_beside_error
+    return grade != Grade.COSMETIC or is_state or mismatch.kind == Kind.FAILURE
+
+
+def _is_independent(mismatch: Mismatch) -> bool:
+    """Return whether a mismatch cannot be the result of a different state."""
+    if mismatch.kind == Kind.FAILURE:
+        return is_failure(mismatch.target) and mismatch.target != SILENT
+    acceptable = _INVALID_IN_ANY_STATE | {errors.NONE, errors.UNKNOWN_SERVER_ERROR}
+    return mismatch.kind == Kind.ERROR and mismatch.reference in _INVALID_IN_ANY_STATE and mismatch.target in acceptable
