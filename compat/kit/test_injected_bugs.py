@@ -7,10 +7,11 @@ from itertools import count
 import pytest
 
 from compat.harness.providers import OwnedTarget, PlainKlamm, klamm_defaults
+from compat.kit.bug_list import FAULTS
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.known import KNOWN
-from compat.kit.injected_bugs import FAULTS, BuggyKlamm
+from compat.kit.injected_bugs import BuggyKlamm
 from compat.kit.pairs import SETTINGS, pair_of
 from compat.kit.running import CaseResult, run_case
 
