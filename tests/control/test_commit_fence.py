@@ -6,7 +6,9 @@ from functools import partial
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.kproto import errors
+from klamm.control.member_tracker import MemberConnections
+from klamm.kproto import apis, errors
+from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.testing import Cluster
 from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import ask, join
@@ -104,3 +106,16 @@ def test_a_member_that_has_rejoined_or_left_can_commit(world, roll_back):
     roll_back()
     await_coordinator(world)
     assert commit(member.wire) == "NONE"
+
+
+@pytest.mark.parametrize("has_reconnected", [False, True])
+def test_a_heartbeat_that_a_loading_coordinator_accepts_does_not_lift_the_fence(has_reconnected):
+    class Connection:
+        pass
+
+    connections, old, heartbeat = MemberConnections(), Connection(), HeartbeatRequest(group_id="g", member_id="m")
+    connections.note(old, apis.HEARTBEAT, heartbeat, has_failed=False)
+    connections.fence_all({("g", "m")})
+    current = Connection() if has_reconnected else old
+    connections.note(current, apis.HEARTBEAT, heartbeat, has_failed=False)
+    assert connections.is_fenced(current, "g")
