@@ -34,6 +34,7 @@ _KEEP_FOREVER: Final = {"retention.ms": "-1"}
 """Always pinned, because the records of the cases are dated 2020."""
 _DENIED: Final = (errors.POLICY_VIOLATION, errors.TOPIC_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED)
 _FAILURES: Final = (OSError, ProtocolError, KafkaError, IndexError)
+_ATTEMPTS: Final = 3
 _POLLS: Final = 50
 _PAUSE_S: Final = 0.1
 CANNOT_DELETE: Final = "the server does not advertise DeleteTopics, so the kit creates topics only with --disposable"
@@ -50,6 +51,8 @@ class TopicSetup:
         self.auto_created_partitions = 0
         """The partition count of new topics if they must be auto-created. It is 0 if CreateTopics works."""
         self.lacks_create_topics = False
+        self.failure = ""
+        """What went wrong if the server advertises CreateTopics, but does not create a plain topic."""
         self.obstacle = ""
         """The reason if no topic can be created at all."""
 
@@ -89,6 +92,8 @@ class _Probe:
         name = self._find_replicas(prefers_one_replica) or self._auto_create()
         if not name:
             setup.obstacle = "the server creates topics neither with CreateTopics nor automatically"
+            if guard:
+                guard.allows_topics = False  # it is not known whether the server would delete them
             return setup
         defaults = self._settings_of(name)
         if guard:
@@ -107,12 +112,22 @@ class _Probe:
 
     def _create(self, configs: Mapping[str, str]) -> tuple[str, int | None, str | None]:
         """Create a topic. Return its name, the error code or None if there was no valid response, and the message."""
-        row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
-        try:
-            created = self._client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
-        except _FAILURES:
-            self._client.close()
-            return row["name"], None, None
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
+            try:
+                created = self._client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
+            except _FAILURES as error:
+                self._client.close()
+                if not attempts_left:
+                    return (
+                        row["name"],
+                        None,
+                        "a response without the topic" if isinstance(error, IndexError) else str(error),
+                    )
+                continue
+            if not (created.error_code and errors.info(created.error_code).retriable):
+                break
+            time.sleep(_PAUSE_S)
         if self._setup.replicas == -1 and created.replication_factor > 0:
             self._setup.replicas = created.replication_factor
         return row["name"], created.error_code, created.error_message
@@ -124,7 +139,10 @@ class _Probe:
             self._setup.replicas = replicas
             name, code, message = self._create({})
             if code == errors.NONE:
+                self._setup.failure = ""
                 return name
+            if not self._setup.lacks_create_topics:
+                self._setup.failure = self._setup.failure or (errors.name_of(code) if code else str(message))
             if code is None:
                 break
             if code in _DENIED:

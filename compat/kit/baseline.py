@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,7 +12,8 @@ from klamm.system.text_files import decode_text
 
 Report = Mapping[str, Any]
 
-_SAME_OPTIONS: Final = {"against": "--against", "short": "--short", "disposable": "--disposable"}
+_STEPS_MAX: Final = 100_000
+_SAME_OPTIONS: Final = {"against": "--against", "short": "--short", "disposable": "--disposable", "strict": "--strict"}
 
 
 def read(path: Path, now: Report) -> Report:
@@ -31,7 +32,7 @@ def read(path: Path, now: Report) -> Report:
     if is_unfinished:
         raise ValueError(f"the baseline {path} is from a run that did not finish")
     for key, option in _SAME_OPTIONS.items():
-        if before.get(key) != now[key]:
+        if before.get(key, False) != now[key]:
             values = f"{json.dumps(before.get(key))} in the baseline, and {json.dumps(now[key])} now"
             raise ValueError(f"the baseline {path} needs the same {option} as this run: it is {values}")
     return dict(before)
@@ -41,7 +42,7 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     """Return what is worse than in the baseline, and the ids of the causes that are gone."""
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
-    worse = [change for old, new in shared for change in _worse_in_case(old, new, _in_new_versions(before, new))]
+    worse = [change for old, new in shared for change in _worse_in_case(old, new, before.get("advertised", {}))]
     worse += _lost_versions(before, now)
     worse += [_change(name, "", why) for name, why in now["broken"].items() if name not in before["broken"]]
     lost = {(suite["suite"], test) for suite in before["suites"] for test in suite["lost"]}
@@ -49,46 +50,74 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     for suite in (suite for suite in now["suites"] if suite["suite"] in ran):
         tests = [test for test in suite["lost"] if (suite["suite"], test) not in lost]
         worse += [_change(f"suite {suite['suite']}", "", f"the test {test} fails") for test in tests]
-    were = {cause for old, _ in shared for cause in old.get("causes", ())}
+    known = {cause["id"] for cause in before["causes"]}
+    of_the_server = (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known)
+    worse += [_change("the server", cause["id"], f"a new {cause['grade']} difference") for cause in of_the_server]
+    were = {
+        cause for old, new in shared if _response_count(new) >= _response_count(old) for cause in old.get("causes", ())
+    }
     remain = {cause for row in now["by_case"] for cause in row.get("causes", ())}
-    return {"worse": worse, "fixed": sorted(were - remain), "causes_before": len(before["causes"])}
+    return {"worse": worse, "fixed": sorted(were - remain)}
 
 
 def _change(case: str, cause: str, why: str) -> dict[str, str]:
     return {"case": case, "cause": cause, "why": why}
 
 
-def _compared(row: Report) -> int:
+def _response_count(row: Report) -> int:
     return int(row["equal"] + row["explained"] + row["unexplained"])
 
 
-def _in_new_versions(before: Report, row: Report) -> set[str]:
-    """Return the ids of a case's causes that appear only in API versions that the baseline did not advertise."""
-
-    def is_new(api: str, version: int) -> bool:
-        low, high = before.get("advertised", {}).get(api, (0, -1))
-        return not low <= version <= high
-
-    causes = row.get("causes", {}).items()
-    return {cause for cause, each in causes if all(is_new(api, version) for api, version, _ in each["versions"])}
+def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
+    return {number for first, last in ranges for number in range(first, min(last, _STEPS_MAX) + 1)}
 
 
-def _worse_in_case(old: Report, new: Report, in_new_versions: set[str]) -> Iterator[dict[str, str]]:
+def _worse_in_case(old: Report, new: Report, advertised: Mapping[str, Sequence[int]]) -> list[dict[str, str]]:
+    """`advertised` has the version ranges of the baseline."""
     before, now = old.get("causes", {}), new.get("causes", {})
-    # A fix uncovers the steps that its cause has hidden. Their differences are not new.
-    was_hidden = bool(old.get("not_counted") or old.get("cut"))
-    is_uncovered = was_hidden and (bool(before.keys() - now.keys()) or _compared(new) > _compared(old))
-    for cause, each in now.items():
-        if is_uncovered or cause in in_new_versions:
-            continue
-        if cause not in before:
-            yield _change(new["case"], cause, f"a new {each['grade']} difference")
-        elif rank(each["grade"]) < rank(before[cause]["grade"]):
-            yield _change(new["case"], cause, f"it was {before[cause]['grade']}, and is now {each['grade']}")
-        elif each["responses"] > before[cause]["responses"]:
-            yield _change(
-                new["case"], cause, f"{each['responses']} responses differ, up from {before[cause]['responses']}"
-            )
+    changes = [
+        _change(new["case"], cause, why)
+        for cause, each in now.items()
+        if (why := _why_worse(before.get(cause), each))
+        and not _was_out_of_sight(old, before.get(cause), each, advertised)
+    ]
+    counts = _response_count(old), _response_count(new)
+    if not now and new["unexplained"] > old["unexplained"]:
+        changes.append(_change(new["case"], "", f"{new['unexplained']} responses differ, up from {old['unexplained']}"))
+    elif (
+        not changes
+        and counts[1] < counts[0]
+        and (new.get("cut", "") != old.get("cut", "") or counts[1] < counts[0] / 2)
+    ):
+        why = f"{counts[1]} responses can be compared, down from {counts[0]}"
+        changes.append(_change(new["case"], "", why + (f": {new['cut']}" if new.get("cut") else "")))
+    return changes
+
+
+def _why_worse(before: Report | None, now: Report) -> str:
+    if before is None:
+        return f"a new {now['grade']} difference"
+    if rank(now["grade"]) < rank(before["grade"]):
+        return f"it was {before['grade']}, and is now {now['grade']}"
+    if now["responses"] > before["responses"]:
+        return f"{now['responses']} responses differ, up from {before['responses']}"
+    return ""
+
+
+def _was_out_of_sight(old: Report, before: Report | None, now: Report, advertised: Mapping[str, Sequence[int]]) -> bool:
+    """Return whether a cause has spread only to steps or versions that the baseline could not compare.
+
+    For example, a fix uncovers the steps that the fixed difference has hidden.
+    """
+    before = before or {"steps": [], "versions": []}
+    added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
+    ranges = {**advertised, "frame": (0, 0)}  # raw frames need no API
+    if added and not any(low <= version <= high for api, version in added for low, high in [ranges.get(api, (0, -1))]):
+        return True
+    if "compared_steps" not in old:
+        return _response_count(old) == 0
+    steps = _numbers(now["steps"]) - _numbers(before["steps"])
+    return bool(steps) and 0 not in steps and steps.isdisjoint(_numbers(old["compared_steps"]))
 
 
 def _lost_versions(before: Report, now: Report) -> Iterator[dict[str, str]]:

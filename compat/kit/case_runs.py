@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import groupby
 from typing import Any, Final, NamedTuple
 
 from compat.harness.external import ExternalTarget
+from compat.harness.providers import OwnedTarget
 from compat.harness.releases import RELEASES
 from compat.kit import pairs
 from compat.kit.coverage import Errors, coverage
@@ -16,6 +18,7 @@ from compat.kit.differential.cases import SPECIAL, CaseFunction
 from compat.kit.differential.comparing import Difference, compare
 from compat.kit.differential.known import KNOWN, explanation
 from compat.kit.differential.recorded import RECORDED, RecordedKafka
+from compat.kit.differential.run import NEEDS_LIVE_KAFKA
 from compat.kit.differential.step import Step
 from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.causes import Causes
@@ -26,6 +29,7 @@ from compat.kit.random_search import search
 from compat.kit.running import CaseResult, run_case, warm_up
 from klamm.kproto.release import KAFKA_VERSION
 
+_CREATES_UNKNOWN_TOPICS: Final = "Metadata/accepts/UNKNOWN_TOPIC_OR_PARTITION"
 _NEWER_GROUPS: Final = (
     "everyday.consumer_group",
     "everyday.share_group",
@@ -62,7 +66,7 @@ def reference_name(name: str) -> str:
 def allowances_for(wanted: pairs.PairSpec, pair: pairs.Pair) -> Allowances | None:
     """Return what the tested server may do differently, or None if both have the same settings and versions."""
     is_identical = {wanted.left, wanted.right} <= {"klamm", "kafka", RECORDED}
-    return None if is_identical else Allowances(pair)
+    return None if is_identical or wanted.is_strict else Allowances(pair)
 
 
 class CaseRuns:
@@ -71,7 +75,13 @@ class CaseRuns:
     def __init__(self, wanted: pairs.PairSpec, is_short: bool, rerun: str, note: Callable[[str], None]) -> None:
         self._wanted, self._is_short, self._note = wanted, is_short, note
         self._known = KNOWN if is_klamm_against_kafka(wanted) else ()
-        self._card, self._errors, self._causes, self._matrix = Card(self._known), Errors(), Causes(rerun), Matrix()
+        is_kafka = ":" not in wanted.right and wanted.right != "klamm"
+        self._card, self._errors, self._causes, self._matrix = (
+            Card(self._known),
+            Errors(),
+            Causes(rerun, is_kafka),
+            Matrix(),
+        )
         self._broken: dict[str, str] = {}
         self._allowed: Counter[str] = Counter()
         self._not_repeated: list[dict[str, str]] = []
@@ -123,13 +133,19 @@ class CaseRuns:
         plan, second_plan = pair.plan(is_short=self._is_short), pair.plan(is_short=self._is_short)
         for number, (name, case) in enumerate(cases.items(), 1):
             self._note(f"{number}/{len(cases)} {name}")
+            forget_timeouts = _timeouts_so_far(pair.left)
             ran = run_case(pair, name, case, plan)
             verdict = judge(ran, allowances, partial(self._is_known, name))
-            is_there = not isinstance(pair.left, ExternalTarget) or pair.left.is_there(pair.timeout_s)
+            is_there = _is_there(pair)
             is_new = any(not self._causes.has(finding.cause, finding.grade) for finding in verdict.findings)
             if is_new and is_there and self._wanted.has_address:
-                ran, verdict = self._confirmed(verdict, run_case(pair, name, case, second_plan), allowances)
+                forget_timeouts()
+                second = run_case(pair, name, case, second_plan)
+                if is_there := _is_there(pair):
+                    ran, verdict = self._confirmed((ran, second), allowances)
             self._add(ran, verdict, is_strict=allowances is None)
+            if allowances and any(finding.cause == _CREATES_UNKNOWN_TOPICS for finding in verdict.findings):
+                allowances.has_created_unknown_topics = True
             if not is_there:
                 self._broken[name] = f"{pair.left.name} was gone after this case; the rest was not asked"
                 self._causes.add_outage(name)
@@ -139,30 +155,59 @@ class CaseRuns:
         differences = compare(case, [target], [reference]) if self._known else []
         return bool(differences) and all(explanation(one, self._known) for one in differences)
 
-    def _confirmed(self, first: Verdict, ran: CaseResult, allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
-        """Judge a second run of a case. A new cause counts only if both runs show it, so timing does not decide."""
-        seen = {finding.cause: finding for finding in first.findings}
-        verdict = judge(ran, allowances, is_repeated=lambda one: one.cause in seen or self._causes.has(one.cause))
-        gone = seen.keys() - {finding.cause for finding in verdict.findings}
-        self._not_repeated += [
-            self._causes.describe(seen[cause]) for cause in sorted(gone) if not self._causes.has(cause)
-        ]
-        return ran, verdict
+    def _confirmed(self, runs: Sequence[CaseResult], allowances: Allowances | None) -> tuple[CaseResult, Verdict]:
+        """Judge two runs of a case. A new cause that timing could explain counts only if both runs show it."""
+        first, second = ({one.cause: one for one in judge(ran, allowances).findings} for ran in runs)
+
+        def is_repeated(one: Finding) -> bool:
+            return one.is_beyond_timing or self._causes.has(one.cause) or one.cause in first.keys() & second.keys()
+
+        once = [one for _, one in sorted((first | second).items()) if not is_repeated(one)]
+        self._not_repeated += map(self._causes.describe, once)
+        has_more = any(one.is_beyond_timing and cause not in second for cause, one in first.items())
+        ran = runs[0] if has_more or len(second.keys() - first.keys()) > len(first.keys() - second.keys()) else runs[1]
+        return ran, judge(ran, allowances, is_repeated=is_repeated)
 
     def _add(self, ran: CaseResult, verdict: Verdict, *, is_strict: bool) -> None:
         targets, references = [pair[0] for pair in verdict.steps], [pair[1] for pair in verdict.steps]
         differences = compare(ran.name, targets, references) if is_strict else _differences(verdict)
-        more = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
+        more: dict[str, Any] = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
+        if verdict.not_counted or verdict.skipped or verdict.findings or ran.cut:
+            more["compared_steps"] = _ranges(step.number for step in references)
         self._card.add(ran.name, targets, differences, ran.cut, verdict.skipped, more)
-        self._card.texts.add(ran.name, targets, references)
+        reworded = self._card.texts.add(ran.name, targets, references)
+        self._causes.add_wording([one._replace(step=targets[one.step].number) for one in reworded])
         self._errors.add(references)
         self._causes.add(verdict.findings)
         self._matrix.add(ran.name, verdict)
         self._allowed += verdict.allowed
-        if any("needs a live Kafka" in reason for reason in (ran.cut, *verdict.skipped, *verdict.not_counted)):
+        if NEEDS_LIVE_KAFKA in (ran.cut, *verdict.skipped, *verdict.not_counted):
             self._needs_live_kafka.append(ran.name)
         if ran.broken:
             self._broken[ran.name] = ran.broken
+
+
+def _is_there(pair: pairs.Pair) -> bool:
+    return not isinstance(pair.left, ExternalTarget) or pair.left.is_there(pair.timeout_s)
+
+
+def _timeouts_so_far(target: OwnedTarget) -> Callable[[], None]:
+    """Return a function that restores a server's counts of timeouts, so that a second run waits as the first did."""
+    counters = (target.silences, target.failed_waits) if isinstance(target, ExternalTarget) else ()
+    copies = [counter.copy() for counter in counters]
+
+    def restore() -> None:
+        for counter, copy in zip(counters, copies, strict=True):
+            counter.clear()
+            counter.update(copy)
+
+    return restore
+
+
+def _ranges(numbers: Iterable[int]) -> list[list[int]]:
+    """Return numbers as a sorted list of [first, last] pairs."""
+    runs = (list(run) for _, run in groupby(enumerate(sorted(set(numbers))), lambda pair: pair[1] - pair[0]))
+    return [[run[0][1], run[-1][1]] for run in runs]
 
 
 def _turn(case: str) -> tuple[list[bool], bool]:
@@ -179,7 +224,7 @@ def _differences(verdict: Verdict) -> list[Difference]:
 
 
 def _by_cause(findings: Sequence[Finding]) -> dict[str, dict[str, Any]]:
-    """Return the worst grade, the number of responses and the (API, version, grade) rows of each cause."""
+    """Return the worst grade, the response count, the reference's steps and the API versions of each cause."""
     grouped: dict[str, list[Finding]] = {}
     for finding in findings:
         grouped.setdefault(finding.cause, []).append(finding)
@@ -187,6 +232,7 @@ def _by_cause(findings: Sequence[Finding]) -> dict[str, dict[str, Any]]:
         cause: {
             "grade": str(min((one.grade for one in group), key=rank)),
             "responses": len({one.target.number for one in group}),
+            "steps": _ranges(one.reference.number for one in group),
             "versions": [
                 list(row) for row in sorted({(one.target.api, one.target.version, str(one.grade)) for one in group})
             ],

@@ -31,6 +31,8 @@ from compat.kit.differential.cases import CaseFunction, all_cases
 from compat.kit.differential.drawing import NAMES
 from compat.kit.differential.plan import TIMEOUT_S
 from compat.kit.differential.recorded import RECORDED
+from compat.kit.findings.causes import OUTAGE
+from compat.kit.findings.sentences import one_line
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.text_files import decode_text
@@ -63,6 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
     add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
     add("--no-suites", action="store_true", help="leave the client suites out")
+    add("--strict", action="store_true", help="also count differences that the server's settings or size can explain")
     add("--exchange", metavar="CASE:STEP", help="repeat one exchange of a report, and print its request and responses")
     add("--timeout", type=float, default=TIMEOUT_S, metavar="SECONDS",
         help=f"how long to wait for a response, or for a change to take effect (default: {TIMEOUT_S:g})")  # fmt: skip
@@ -105,7 +108,7 @@ def run(options: argparse.Namespace) -> int:
     except (MissingTool, ValueError, RuntimeError, OSError, ProtocolError, KafkaError) as error:
         if isinstance(error.__context__, RuntimeError) and error.__cause__ is None:  # the cleanup has failed too
             sys.stderr.write(text.printable(f"klamm compat: {error.__context__}\n"))
-        sys.stderr.write(text.printable(f"klamm compat: {error}\n"))
+        sys.stderr.write(text.printable(f"klamm compat: {one_line(str(error))}\n"))
         return 2
     except KeyboardInterrupt as interrupt:
         sys.stderr.write("klamm compat: interrupted\n")
@@ -147,8 +150,9 @@ def _status(report: Mapping[str, Any], do_texts_count: bool) -> int:
         if report["baseline"]["worse"]:
             return 1
     else:
+        is_serious, lost = report.get("grades", {}).get("serious"), any(suite["lost"] for suite in report["suites"])
         other_texts = do_texts_count and report.get("texts", {}).get("unexplained")
-        if report["unexplained"] or report["broken"] or other_texts or any(suite["lost"] for suite in report["suites"]):
+        if report["unexplained"] or report["broken"] or other_texts or is_serious or lost:
             return 1
     if not report["answers"] and not any(suite.get("target", {}).get("passed") for suite in report["suites"]):
         sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
@@ -192,7 +196,7 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
         raise ValueError(f"--bootstrap {options.bootstrap} must have the form HOST:PORT")
     left = options.bootstrap or options.target
     wanted = pairs.PairSpec(
-        left, options.against or "kafka", options.provider, access, options.disposable, options.timeout
+        left, options.against or "kafka", options.provider, access, options.disposable, options.timeout, options.strict
     )
     if options.disposable and not wanted.has_address:
         raise ValueError("--disposable requires --bootstrap")
@@ -211,7 +215,7 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
 def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
     """Return the command line that selects the same servers and the same API versions."""
     words = ["--bootstrap" if ":" in wanted.left else "--target", wanted.left, "--against", wanted.right]
-    for name in ("disposable", "short", "tls", "tls_ca", "tls_cert", "sasl", "user", "password_file"):
+    for name in ("disposable", "short", "strict", "tls", "tls_ca", "tls_cert", "sasl", "user", "password_file"):
         if value := getattr(options, name):
             words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
     if options.provider != "auto":
@@ -235,19 +239,27 @@ def _report(
     """The card. It is written to the --json file as it grows, with `unfinished`, until a run has come to its end."""
     report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
     report["is_part"] = bool(options.only)
-    earlier = options.baseline and baseline.read(options.baseline, report | {"disposable": options.disposable})
+    switches = {"disposable": options.disposable, "strict": options.strict}
+    earlier = options.baseline and baseline.read(options.baseline, report | switches)
     if before := _unfinished(options, report):
         report = before
     else:
         runs = CaseRuns(wanted, options.short, _rerun(options, wanted), _note)
         random = RandomRequests(options.random, options.seed, _random_apis(options))
-        report |= {"disposable": options.disposable} | runs.run(cases, random) | {"suites": []}
+        report |= switches | runs.run(cases, random) | {"suites": []}
         _save(options, report | {"unfinished": True})
 
     def save(rows: list[suite_runs.Row]) -> None:
-        _save(options, report | {"suites": rows, "unfinished": True})
+        report["suites"] = rows
+        _save(options, report | {"unfinished": True})
 
-    report["suites"] = suite_runs.run(wanted, suites, _note, report["suites"], save)
+    try:
+        is_gone = any(cause["id"] == OUTAGE for cause in report.get("causes", ()))
+        report["suites"] = suite_runs.run(wanted, () if is_gone else suites, _note, report["suites"], save)
+    except (RuntimeError, OSError, ProtocolError, KafkaError) as error:
+        if not report["answers"] or isinstance(error, MissingTool):
+            raise
+        report["broken"]["the client suites"] = one_line(str(error))
     report.pop("unfinished", None)
     report.pop("baseline", None)
     if earlier:

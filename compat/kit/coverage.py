@@ -69,7 +69,7 @@ def _absent(left: Served, right: Served, listener: str) -> list[dict[str, Any]]:
 
 def _stable(key: int, versions: range) -> list[int]:
     # Brokers claim Produce 0 to 2, for the sake of old librdkafka, and refuse them: odd_frames asks for those.
-    return [v for v in versions if key not in APIS or APIS[key].low <= v <= APIS[key].high]
+    return [v for v in versions if key in APIS and APIS[key].low <= v <= APIS[key].high]
 
 
 def _name(key: int, listener: str) -> str:

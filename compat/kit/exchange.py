@@ -12,7 +12,7 @@ from compat.kit.case_runs import allowances_for, reference_name
 from compat.kit.differential.cases import SPECIAL, all_cases
 from compat.kit.differential.step import Skipped, Step
 from compat.kit.findings.judge import Finding, judge
-from compat.kit.findings.sentences import error_text, sentence, values_of
+from compat.kit.findings.sentences import error_text, one_line, sentence, values_of
 from compat.kit.running import run_case, warm_up
 from compat.kit.text import printable
 from klamm.kproto.json_form import to_json
@@ -60,12 +60,12 @@ def _lines(case: str, target: Step, reference: Step, findings: list[Finding], na
         yield f"\nRequest:\n{_as_text(to_json(request, version, request.__schema__.is_flexible(version)))}"
     for name, step in zip(names, (target, reference), strict=True):
         yield f"\nResponse of {name}:\n{_as_text(step.outcome)}"
-        yield from (f"{path.lstrip('.')}: {words}" for path, words in step.texts)
+        yield from (f"{path.lstrip('.')}: {one_line(words)}" for path, words in step.texts)
     for finding in findings:
         yield f"\n[{finding.grade}] {sentence(finding)} {finding.effect}"
         yield from (f"  {name}: {value}" for name, value in zip(names, values_of(finding), strict=True))
     if not findings:
-        yield "\nThe responses are equal, apart from what a server may choose."
+        yield "\nThe responses are equal, apart from the wording of messages and what a server may choose."
 
 
 def _as_text(value: Any) -> str:

@@ -221,9 +221,7 @@ def _suites(report: Report) -> Iterator[str]:
 def _not_compared(report: Report) -> Iterator[str]:
     allowed = {reason: [counted(count, "response")] for reason, count in report.get("allowed", {}).items()}
     once = {row["summary"]: [row["command"]] for row in report.get("not_repeated", ())}
-    live = (
-        {"the server lacks an API version of the recording": cases} if (cases := report.get("needs_live_kafka")) else {}
-    )
+    live = {"the recorded requests do not suit this server": cases} if (cases := report.get("needs_live_kafka")) else {}
     for title, column, by_reason in (
         ("Cases of which a live Kafka would compare more", "cases", live),
         ("Requests that were not sent, or not compared", "cases (requests)", text.skips(report)),

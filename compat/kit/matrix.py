@@ -30,7 +30,7 @@ class Feature(NamedTuple):
 
 RECORDS: Final = Feature(
     "Produce and consume", (), "ApiVersions Metadata Produce:3 Fetch:4 ListOffsets",
-    "everyday.produce_and_consume everyday.acks_0 api_versions.* produce.* fetch* list_offsets.* client_batches.* "
+    "everyday.produce_and_consume api_versions.* produce.* fetch* list_offsets.* client_batches.* "
     "waiting_fetches.* metadata.by_* metadata.everything",
 )  # fmt: skip
 IDEMPOTENCE: Final = Feature(
@@ -53,6 +53,7 @@ CONSUMER_GROUPS: Final = Feature(
 _SPECIFIC: Final = (
     IDEMPOTENCE,
     TRANSACTIONS,
+    Feature("Produce with acks=0", (), "Produce:3", "everyday.acks_0 produce.acks"),
     Feature("Transactions, second protocol", (890,), "Produce:12 EndTxn:5", "everyday.transactions_v2"),
     Feature("Compacted topics", (71, 135), "CreateTopics", "everyday.compacted_topic produce.compacted"),
     Feature("Fetch sessions", (227,), "Fetch:7", "fetch.session* fetch_kinds.sessions_*"),
@@ -136,7 +137,7 @@ class Matrix:
         uses = (producer, [RECORDS, CLASSIC_GROUPS], [RECORDS, IDEMPOTENCE, TRANSACTIONS], [RECORDS, CONSUMER_GROUPS])
         unused = (("Fetch", "ListOffsets"), ("Produce",), (), ("Produce",))
         cells = {
-            use: self._use(features, ignored, client["versions"], advertised)
+            use: self._use(features, ignored, client, advertised)
             for use, features, ignored in zip(USES, uses, unused, strict=True)
             if CONSUMER_GROUPS not in features or "ConsumerGroupHeartbeat" in client["versions"]
         }
@@ -146,10 +147,11 @@ class Matrix:
         self,
         features: Sequence[Feature],
         unused_apis: Sequence[str],
-        versions: Mapping[str, Sequence[int]],
+        client: Mapping[str, Any],
         advertised: Mapping[str, Sequence[int]],
     ) -> dict[str, Any]:
         """Predict one use of a client from the serious findings in the API versions that the client would pick."""
+        versions = client["versions"]
         picked = negotiated(versions, advertised)
         if versions["ApiVersions"][1] <= advertised.get("ApiVersions", (0, 0))[1]:
             unused_apis = [*unused_apis, "ApiVersions"]  # the server never has to refuse the client's first request
@@ -163,7 +165,8 @@ class Matrix:
             if one.api not in unused_apis
             and (one.version == picked[one.api] or (one.api, picked[one.api], one.request) not in self._compared)
         )
-        causes = _causes(met, Grade.SERIOUS)
+        harmless = "ApiVersions/malformed-response" if client.get("survives_a_malformed_refusal") else ""
+        causes = [cause for cause in _causes(met, Grade.SERIOUS) if cause != harmless]
         is_tested = all(self._ordinary_steps[feature] for feature in features)
         verdict = NOT_ADVERTISED if missing else BROKEN if causes else WORKS if is_tested else NOT_TESTED
         return {"verdict": verdict, "missing": missing, "causes": [] if missing else causes}

@@ -18,6 +18,7 @@ from compat.kit.differential.plan import RECORDED_TOKEN, TIMEOUT_S, Plan, Served
 from compat.kit.differential.recorded import RECORDED, RecordedKafka
 from compat.kit.differential.step import ON_CONTROLLER
 from compat.kit.guard.rules import Guard, new_prefix
+from klamm.kproto import apis
 
 SETTINGS: Final[Mapping[str, str]] = {
     # Both create the internal topics with as few partitions as will do.
@@ -44,6 +45,11 @@ KINDS: Final[Mapping[str, Mapping[str, str]]] = {
 }
 """The settings of special brokers: they look after their logs several times a second, have an authorizer, or limit the
 size of classic groups. Clients of their usual listener may do everything."""
+
+_IDS_IN_METADATA_SINCE: Final = 10
+_TOPIC_IDS_SINCE: Final = {
+    apis.PRODUCE: 13, apis.FETCH: 13, apis.OFFSET_COMMIT: 10, apis.OFFSET_FETCH: 10, apis.TXN_OFFSET_COMMIT: 6,
+}  # fmt: skip
 
 Reference = OwnedTarget | RecordedKafka
 
@@ -80,11 +86,16 @@ def _external(*targets: Reference) -> list[ExternalTarget]:
 
 
 def _common(left: Served, right: Served) -> Served:
-    return {
+    """Return the versions that both servers advertise. Those that name topics by id need Metadata to return ids."""
+    common = {
         key: range(max(versions.start, other.start), min(versions.stop, other.stop))
         for key, versions in left.items()
         if (other := right.get(key)) is not None
     }
+    if apis.METADATA in common and common[apis.METADATA].stop <= _IDS_IN_METADATA_SINCE:
+        for key in common.keys() & _TOPIC_IDS_SINCE.keys():
+            common[key] = range(common[key].start, min(common[key].stop, _TOPIC_IDS_SINCE[key]))
+    return common
 
 
 class PairSpec(NamedTuple):
@@ -96,6 +107,7 @@ class PairSpec(NamedTuple):
     access: Access = OPEN
     is_disposable: bool = False
     timeout_s: float = TIMEOUT_S
+    is_strict: bool = False
 
     def make(self, name: str, settings: Mapping[str, str]) -> OwnedTarget:
         """One of the two, not started yet."""

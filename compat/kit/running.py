@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import takewhile
@@ -35,7 +34,6 @@ class CaseResult(NamedTuple):
     differences: list[Difference]
     cut: str
     """Why the case ended early, for example because it needs an API that is not advertised. Otherwise it is ""."""
-    seconds: float
     skipped: Counter[str]
     """The number of skipped steps for each reason."""
     all_steps: tuple[list[Step], list[Step]] = ([], [])
@@ -57,17 +55,17 @@ def load_coordinators(run: Run) -> None:
 
 
 def warm_up(pair: Pair) -> None:
-    """Prepare the servers so that a case's responses do not depend on which cases have run before it."""
-    plan = pair.plan()
+    """Prepare the servers that the kit has started, so that a case's responses do not depend on earlier cases.
+
+    Someone else's server is left alone, because it would keep the internal topics even if no case needs them.
+    """
     for target in (pair.left, pair.right):
-        if not isinstance(target, RecordedKafka):
-            is_foreign = isinstance(target, ExternalTarget)  # it would keep the transactional ids for days
-            steps_on(target, "start", create_internal_topics if is_foreign else load_coordinators, plan)
+        if not isinstance(target, RecordedKafka | ExternalTarget):
+            steps_on(target, "start", load_coordinators, pair.plan())
 
 
 def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> CaseResult:
     """Run a case on both servers concurrently, or on the tested one if the reference is a recording."""
-    began = time.monotonic()
     with ThreadPoolExecutor(2) as pool:
         try:
             (left, left_cut), (right, right_cut) = _on_both(pool, pair, name, function, plan)
@@ -81,7 +79,7 @@ def run_case(pair: Pair, name: str, function: CaseFunction, plan: Plan) -> CaseR
         shared = min(len(left), len(right))  # what was asked until then is comparable
         left, right = left[:shared], right[:shared]
     left, right, skipped = without_skipped(left, right)
-    return CaseResult(name, left, right, compare(name, left, right), cut, time.monotonic() - began, skipped, all_steps)
+    return CaseResult(name, left, right, compare(name, left, right), cut, skipped, all_steps)
 
 
 def _on_both(

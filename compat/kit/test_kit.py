@@ -43,7 +43,7 @@ def test_a_difference_is_shown_in_the_table_and_on_the_page() -> None:
     report = _report(({"a": "<x>"}, {"a": "y"}))
     for shown in (text.table(report), html.page(report)):
         assert "module.case" in shown
-        assert "0!" in shown or "unexplained" in shown
+        assert "0?" in shown or "unexplained" in shown
     assert "&lt;x&gt;" in html.page(report)
 
 

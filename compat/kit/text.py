@@ -17,9 +17,9 @@ WORST = 10
 _MORE_CAUSES = 20
 _REASONS = 12
 
-_MARKS = {"equal": "=", "explained": "~", "unexplained": "!"}
-_GRADE_MARKS = {"unusual": "u", "cosmetic": "c"}
-_LEGEND = "= equal  ~ documented  c cosmetic  u unusual  ! serious  . not tested  - not advertised"
+_MARKS = {"equal": "=", "explained": "~", "unexplained": "?"}
+_GRADE_MARKS = {"serious": "!", "unusual": "u", "cosmetic": "c"}
+_LEGEND = "= equal  ~ documented  c cosmetic  u unusual  ! serious  ? not graded  . not tested  - not advertised"
 
 
 def verdict(row: Mapping[str, int]) -> str:

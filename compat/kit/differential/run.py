@@ -14,7 +14,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
 from compat.harness.access import OPEN, Access, connect
@@ -28,10 +28,11 @@ from compat.kit.differential.plan import RECORDED_TOKEN, WHOLE, Plan
 from compat.kit.differential.raw_bytes import exchange_bytes
 from compat.kit.differential.step import CLOSED, ON_CONTROLLER, ROUND, SILENT, STOPPED, Sent, Skipped, Step, failure_of
 from compat.kit.guard.client import Client, Server, UnsuitableServer, error_codes
-from compat.kit.guard.rules import READS, Guard, Refused, api_of
+from compat.kit.guard.rules import READS, TOPIC, Guard, Refused, api_of
 from klamm.kproto import errors, records
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
+from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
@@ -48,7 +49,8 @@ TIMESTAMP = 1_600_000_000_000
 """The timestamps of the records of all cases begin here: long ago, so that no rule takes them for the present."""
 
 NOT_ADVERTISED = "the server does not advertise this version"
-NEEDS_LIVE_KAFKA = "needs a live Kafka, because the recording uses an API version that the server does not advertise"
+NEEDS_LIVE_KAFKA = "it needs a live Kafka, because the recorded requests do not suit this server"
+IGNORED_SETTINGS = "the new topic lacks a requested setting"
 TRANSIENT = frozenset({
     errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE, errors.NOT_COORDINATOR,
     errors.CONCURRENT_TRANSACTIONS, errors.LEADER_NOT_AVAILABLE, errors.NOT_LEADER_OR_FOLLOWER,
@@ -59,6 +61,8 @@ TRANSIENT = frozenset({
 _WITH_NAMES_IN_BYTES = ("JoinGroup", "SyncGroup", "DescribeGroups")
 """APIs whose responses have subscriptions or assignments, which contain topic names."""
 _BASE64 = re.compile(r'(?<=")(?:[A-Za-z0-9+/]{4}){6,}(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?(?=")')
+_OF_THE_TOPIC = 1
+"""The source of a setting that was set on the topic itself."""
 _SILENCES_MAX = 3
 _FAILED_WAITS_MAX = 2
 _HOPELESS_WAIT_S = 4.0
@@ -248,6 +252,8 @@ class Run:
         self._own_prefix = f"{plan.token}{case}.".replace("[", ".").replace("]", "").replace("/", ".")
         self._topic_names: dict[bytes, str] = {}
         self._looped: set[tuple[str, int]] = set()
+        self.fruitless_waits = 0
+        """How often the case has waited in vain for something that it then recorded anyway."""
         self.missing_api = ""
         """An API whose loop the case has left out, although that loop changed Kafka's state when it was recorded."""
         self.last_sent: Sent | None = None
@@ -319,7 +325,7 @@ class Run:
             raise NotServed(f"{what} cannot go through TLS or SASL")
 
     def check_allowed(self, response: Message) -> None:
-        """Raises Refused or, after a write, Unsuitable if the response is up to the owner of a running server."""
+        """Raise Refused, or UnsuitableServer after a write, if a running server's owner decides the response."""
         api = api_of(response)
         if self.plan.prefix and api in _OF_THE_OWNER:
             raise Refused(f"{api} shows what the owner of the server has set")
@@ -410,6 +416,7 @@ class Run:
         else:
             row = {"name": name, **setup.fields(partitions, settings)}
             created = self.quiet(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
+            creation = self.last_sent, self.last_response
             if created.error_code:
                 raise SetupFailed(f"the topic cannot be created: {created.error_message}")
             topic_id = created.topic_id if any(created.topic_id) else self._look_up(name, is_creating=False)
@@ -417,7 +424,19 @@ class Run:
             self._topic_names[topic_id] = name
             self.names.call("id of", uuid_text(topic_id), name)
         self.wait_for(name, partitions)
+        if settings and isinstance(self.target, ExternalTarget) and (ignored := self._ignored_settings(name, settings)):
+            self.last_sent, self.last_response = creation
+            raise SetupFailed(f"{IGNORED_SETTINGS}: {ignored}")
         return Topic(name, topic_id)
+
+    def _ignored_settings(self, name: str, settings: Mapping[str, str]) -> str:
+        """Describe a setting for which a new topic still has the server's default, or return ""."""
+        resource = {"resource_type": TOPIC, "resource_name": name, "configuration_keys": list(settings)}
+        with suppress(NotServed, Refused, OSError, InvalidResponse, IndexError):
+            for row in self.quiet(DescribeConfigsRequest, 1, resources=[resource]).results[0].configs:
+                if row.config_source != _OF_THE_TOPIC and row.value != settings.get(row.name, row.value):
+                    return f"{row.name} is {row.value} instead of {settings[row.name]}"
+        return ""
 
     def _look_up(self, name: str, *, is_creating: bool) -> bytes:
         """Wait until Metadata lists a topic, and return its id. The id is all zeros if the server has no topic ids."""

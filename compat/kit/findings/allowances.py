@@ -12,8 +12,9 @@ from typing import Any, Final
 from compat.harness.external import ExternalTarget
 from compat.kit.client_versions import clients, negotiated
 from compat.kit.differential.run import TRANSIENT
-from compat.kit.differential.step import ROUND, Step
+from compat.kit.differential.step import Step
 from compat.kit.findings.mismatches import Kind, Mismatch
+from compat.kit.findings.ordinary import is_ordinary
 from compat.kit.guard.rules import TOPIC, as_list, structs
 from compat.kit.pairs import Pair
 from klamm.kproto import errors
@@ -29,9 +30,8 @@ OPTIONAL: Final = "the protocol leaves this to the server"
 
 _FIELDS: Final[Mapping[str, str]] = {
     **dict.fromkeys(
-        ("rack", "clientHost", "logDir", "heartbeatIntervalMs", "acquisitionLockTimeoutMs", "acceptableRecoveryLag",
-         "acceptableRecoveryLagLegacy", "taskOffsetIntervalMs", "authorizedOperations", "topicAuthorizedOperations",
-         "clusterAuthorizedOperations", "mechanisms", "totalBytes", "usableBytes"),
+        ("rack", "logDir", "heartbeatIntervalMs", "acquisitionLockTimeoutMs", "acceptableRecoveryLag",
+         "acceptableRecoveryLagLegacy", "taskOffsetIntervalMs", "mechanisms", "totalBytes", "usableBytes"),
         SETTINGS,
     ),
     **dict.fromkeys(("statusDetail", "sessionId"), OPTIONAL),
@@ -59,16 +59,21 @@ _STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
 _WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
 """Cases that list topics for which they have not chosen a partition count."""
 
-_BY_SETTINGS: Final = {
-    errors.SECURITY_DISABLED, errors.UNSUPPORTED_SASL_MECHANISM, errors.ILLEGAL_SASL_STATE,
-    errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
-    errors.THROTTLING_QUOTA_EXCEEDED, errors.GROUP_MAX_SIZE_REACHED,
-}  # fmt: skip
-"""Errors that one server may send and the other not, because a setting decides."""
+_BY_SETTINGS: Final[Mapping[int, str]] = {
+    errors.SECURITY_DISABLED: ".*Acls",
+    **dict.fromkeys((errors.UNSUPPORTED_SASL_MECHANISM, errors.ILLEGAL_SASL_STATE), "Sasl.*"),
+    **dict.fromkeys((errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED), ".*Token"),
+    errors.THROTTLING_QUOTA_EXCEEDED: "(Create|Delete)(Topics|Partitions)",
+    errors.GROUP_MAX_SIZE_REACHED: "JoinGroup|.*GroupHeartbeat",
+}
+"""Errors that a setting can cause or prevent, each with a regular expression for the APIs that it applies to."""
+_USUAL_METADATA_CHARACTERS: Final = 100
 _USUAL_SESSION_MS: Final = range(10_000, 60_001)
 _USUAL_TRANSACTION_MS: Final = range(1_000, 60_001)
 _BROKER_RESOURCES: Final = (4, 8)
+_NOT_REQUESTED: Final = -(2**31)
 _TOPIC_SOURCE: Final = 1
+_UNKNOWN_TOPIC: Final = "no.such.topic"
 _BROKER_ID_FIELDS: Final = ("broker_ids", "replicas", "broker_id", "replica_id")
 
 
@@ -77,6 +82,8 @@ class Allowances:
 
     def __init__(self, pair: Pair) -> None:
         external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
+        self.has_created_unknown_topics = False
+        """Whether a Metadata request has created a topic that all cases expect not to exist."""
         self._pinned = {name for target in external for name in target.topics.pinned}
         self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
         self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
@@ -101,29 +108,34 @@ class Allowances:
             return reason
         if self._is_cluster and step.api == "DescribeGroups" and _is_unknown_group(mismatch.entries[0]):
             return SPEED  # a new group is listed only once its first record has been replicated
+        if self.has_created_unknown_topics and _UNKNOWN_TOPIC in _values(request, "name", "topic", "resource_name"):
+            return "it follows from a topic that the server has created in an earlier case"
         if self._has_other_brokers and any(broker_id >= 0 for broker_id in _broker_ids(request)):
             return BROKERS
         if mismatch.kind == Kind.ERROR:
-            return self._of_error(step, request, mismatch)
+            return self._of_error(case, step, request, mismatch)
         if step.api == "ApiVersions":
-            return "" if mismatch.field == "throttleTimeMs" else ADVERTISED
+            return "" if mismatch.field in ("throttleTimeMs", "differFromVersion0") else ADVERTISED
         return self._of_config(step, mismatch) or self._of_topic(case, step, request, mismatch) or _of_field(mismatch)
 
-    def _of_error(self, step: Step, request: Any, mismatch: Mismatch) -> str:
+    def _of_error(self, case: str, step: Step, request: Any, mismatch: Mismatch) -> str:
         codes = {mismatch.target, mismatch.reference}
-        if codes & _BY_SETTINGS:
-            return SETTINGS
         if codes == {errors.NONE, errors.MEMBER_ID_REQUIRED}:
             return OPTIONAL
         if mismatch.target == errors.NONE and mismatch.reference in TRANSIENT - {errors.NOT_LEADER_OR_FOLLOWER}:
             return SPEED
+        if is_ordinary(case, step.request) and case != "metadata.auto_creation":
+            return ""
+        if any(re.fullmatch(_BY_SETTINGS[code], step.api) for code in codes & _BY_SETTINGS.keys()):
+            return SETTINGS
         if errors.INVALID_SESSION_TIMEOUT in codes and _is_beyond(request, "session_timeout_ms", _USUAL_SESSION_MS):
             return SETTINGS
         if codes & {errors.INVALID_TRANSACTION_TIMEOUT, errors.COORDINATOR_NOT_AVAILABLE} and _is_beyond(
             request, "transaction_timeout_ms", _USUAL_TRANSACTION_MS
         ):
             return SETTINGS
-        if errors.OFFSET_METADATA_TOO_LARGE in codes:
+        longest = max(map(len, _values(request, "committed_metadata")), default=0)
+        if errors.OFFSET_METADATA_TOO_LARGE in codes and longest > _USUAL_METADATA_CHARACTERS:
             return SETTINGS
         if (
             self._is_cluster
@@ -134,11 +146,9 @@ class Allowances:
         if self._has_spare_partitions and mismatch.reference == errors.UNKNOWN_TOPIC_OR_PARTITION:
             row = mismatch.entries[1]
             return PARTITIONS if 0 < row.get("partitionIndex", row.get("index", row.get("partition", 0))) < 100 else ""
-        if step.api == "Metadata" and (step.version < 4 or request.allow_auto_topic_creation):
+        if step.api == "Metadata" and (step.version < 4 or getattr(request, "allow_auto_topic_creation", False)):
             waiting = {errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION, errors.LEADER_NOT_AVAILABLE}
-            return (
-                SETTINGS if codes <= waiting and step.request not in ("one", "two") and ROUND not in step.note else ""
-            )
+            return SETTINGS if codes <= waiting else ""
         return ""
 
     def _of_config(self, step: Step, mismatch: Mismatch) -> str:
@@ -175,6 +185,10 @@ def _of_field(mismatch: Mismatch) -> str:
     if mismatch.field == "configResources":
         entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
         return BROKERS if isinstance(entry, dict) and entry.get("resourceType") != TOPIC else ""
+    if mismatch.field == "clientHost":
+        return SETTINGS if str(mismatch.target).startswith("/") else ""
+    if mismatch.field.endswith("uthorizedOperations"):
+        return "" if mismatch.reference == _NOT_REQUESTED else SETTINGS
     if mismatch.field == "throttleTimeMs" and mismatch.target > 0:
         return SETTINGS
     if mismatch.field == "leaderEpoch" and all(isinstance(one, int) and one >= 0 for one in mismatch[3:5]):

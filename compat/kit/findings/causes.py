@@ -4,26 +4,36 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from compat.harness.external import ExternalTarget
+from compat.kit.differential.comparing import Difference
 from compat.kit.findings import record_sets
 from compat.kit.findings.grades import Grade, rank
 from compat.kit.findings.judge import Finding
 from compat.kit.findings.mismatches import Kind
-from compat.kit.findings.sentences import sentence, values_of
+from compat.kit.findings.sentences import one_line, sentence, shown, values_of
 from klamm.kproto import errors
 
-_OTHER_REQUESTS_MAX: Final = 8
-_ABOUT_DATA: Final = (*record_sets.CONTENT, "committedValues", "latestValues", "committedOffset", "baseOffset")
+_WORDING: Final = "field/wording"
+OUTAGE: Final = "server/gone"
+_OTHER_REQUESTS_MAX: Final = 4
+_ABOUT_DATA: Final = (
+    *record_sets.CONTENT,
+    "consumedValues",
+    "committedValues",
+    "latestValues",
+    "committedOffset",
+    "baseOffset",
+)
 
 
 class Causes:
     """The findings of a run. `rerun` is the command line that `--exchange` must be appended to."""
 
-    def __init__(self, rerun: str = "klamm compat run") -> None:
-        self._rerun = rerun
+    def __init__(self, rerun: str = "klamm compat run", is_against_kafka: bool = True) -> None:
+        self._rerun, self._reference = rerun, "Kafka" if is_against_kafka else "the reference"
         self._findings: dict[str, list[Finding]] = defaultdict(list)
         self._of_the_server: list[dict[str, Any]] = []
 
@@ -36,12 +46,22 @@ class Causes:
         return {
             "id": finding.cause,
             "case": finding.case,
-            "summary": sentence(finding),
+            "summary": sentence(finding, 1, self._reference),
             "command": self._command(finding),
         }
 
     def add_about_topics(self, target: object) -> None:
-        """Add a cause if the server lacks CreateTopics. No response counts as different for that."""
+        """Add a cause if CreateTopics is missing or does not work. No response counts as different for that."""
+        if isinstance(target, ExternalTarget) and target.topics.failure:
+            effect = "Applications and tools cannot create their topics."
+            example = {
+                "api": "CreateTopics",
+                "target": one_line(target.topics.failure),
+                "reference": "creates the topic",
+            }
+            command = f"{self._rerun} --exchange topics.create:1"
+            summary = "CreateTopics does not create a topic with one partition."
+            self._of_the_server.append(_row("CreateTopics/unusable", Grade.SERIOUS, summary, effect, example, command))
         if isinstance(target, ExternalTarget) and target.topics.lacks_create_topics:
             effect = "Admin clients cannot create topics. The kit has skipped the cases that choose a topic's settings."
             summary = "The server does not advertise CreateTopics."
@@ -49,12 +69,23 @@ class Causes:
             command = f"{self._rerun} --exchange api_versions.advertised:1"
             self._of_the_server.append(_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command))
 
+    def add_wording(self, differences: Sequence[Difference]) -> None:
+        """Add one cause for all error messages that are worded differently. No response counts as different for it."""
+        if differences and all(row["id"] != _WORDING for row in self._of_the_server):
+            case, number, api, version, note, path, ours, theirs = differences[0]
+            example = {"case": case, "step": number, "api": api, "version": version, "request": note}
+            example |= {"path": path.lstrip("."), "target": shown(ours), "reference": shown(theirs)}
+            summary = f"Some error messages are worded differently than on {self._reference}."
+            command = f"{self._rerun} --exchange {shlex.quote(f'{case}:{number}')}"
+            effect = "Clients only display them. The JSON report lists them under texts."
+            self._of_the_server.append(_row(_WORDING, Grade.COSMETIC, summary, effect, example, command))
+
     def add_outage(self, case: str) -> None:
         summary = f"The server stopped responding during the case {case}."
         example = {"case": case, "api": "ApiVersions", "target": "no response", "reference": "responds"}
         command = f"{self._rerun} --no-suites --only {shlex.quote(case)}"
         effect = f"A client can bring the server down. To run the remaining cases, add --skip {shlex.quote(case)}."
-        self._of_the_server.append(_row("server/gone", Grade.SERIOUS, summary, effect, example, command))
+        self._of_the_server.append(_row(OUTAGE, Grade.SERIOUS, summary, effect, example, command))
 
     def _command(self, finding: Finding) -> str:
         return f"{self._rerun} --exchange {shlex.quote(f'{finding.case}:{finding.target.number}')}"
@@ -93,15 +124,15 @@ class Causes:
             f"{one.case}: {one.target.request[:100]}" for one in worst if one.target.request != step.request
         )
         target, reference = values_of(example)
-        shown = {"case": example.case, "step": step.number, "api": step.api, "version": step.version}
-        shown |= {
+        exchange = {"case": example.case, "step": step.number, "api": step.api, "version": step.version}
+        exchange |= {
             "request": step.request,
             "path": example.mismatch.path.lstrip("."),
             "target": target,
             "reference": reference,
         }
-        summary = sentence(example, len(versions))
-        return _row(example.cause, example.grade, summary, example.effect, shown, self._command(example)) | {
+        summary = sentence(example, len(versions), self._reference)
+        return _row(example.cause, example.grade, summary, example.effect, exchange, self._command(example)) | {
             "responses": len(_steps(findings)),
             "cases": sorted({finding.case for finding in findings}),
             "versions": {api: sorted(numbers) for api, numbers in sorted(versions.items())},
@@ -156,6 +187,8 @@ def _is_part_of(findings: list[Finding], others: list[Finding]) -> bool:
         return bool(one.mismatch.target == other.mismatch.target and versions[0] <= versions[1])
     if not {one.mismatch.kind, other.mismatch.kind}.isdisjoint((Kind.ERROR, Kind.FAILURE, Kind.STUCK)):
         return False
-    if (one.grade == Grade.COSMETIC) != (other.grade == Grade.COSMETIC) or one.grade == Grade.COSMETIC:
+    if one.mismatch.is_beside_error and all(each.mismatch.field == other.mismatch.field for each in findings):
+        return one.target.api == other.target.api
+    if other.grade == Grade.COSMETIC:
         return _steps(findings) == _steps(others)
     return _steps(findings) <= _steps(others)

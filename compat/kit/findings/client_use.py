@@ -42,6 +42,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "preferredReadReplica": "A consumer sends its next fetch to the broker that this field names.",
         "recordOffsets": "A consumer whose fetch does not wait for records polls in a tight loop, or gets them late.",
         "latestValues": "An application that restores its state from a compacted topic gets wrong values.",
+        "consumedValues": "Records are lost, repeated or reordered.",
         "committedValues": "A read_committed consumer gets exactly these records.",
         **dict.fromkeys(("topic", "topicId", "partitionIndex"), _ENTRY),
     },
@@ -53,6 +54,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         **dict.fromkeys(("brokers", "nodeId", "host", "port", "leaderId", "controllerId"), _ADDRESS),
         **dict.fromkeys(("partitions", "partitionIndex"), "Clients produce to and consume from the listed partitions."),
         **dict.fromkeys(("topics", "name"), _ENTRY),
+        "idOfTheCreatedTopic": "Newer clients name a topic by this id in Produce and Fetch.",
     },
     "FindCoordinator": {**dict.fromkeys(("nodeId", "host", "port"), _ADDRESS), "coordinators": _ENTRY, "key": _ENTRY},
     "JoinGroup": {
@@ -83,12 +85,13 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     "ShareAcknowledge": {},
     "CreateTopics": {"topics": _ENTRY, "name": _ENTRY},
     "DescribeConfigs": {"results": _ENTRY, "value": "Tools and frameworks check a topic's settings with it."},
-    "ApiVersions": {},
+    "ApiVersions": {"differFromVersion0": "Clients pick their API versions from this list."},
 }
 """The fields that clients act on, with the reason, by API. Clients ignore the other fields of these APIs."""
 
 INFORMATIVE: Final = frozenset({
     "errorMessage", "acknowledgeErrorMessage", "message", "statusDetail", "statusMessage", "throttleTimeMs",
+    "authorizedOperations", "clusterAuthorizedOperations", "topicAuthorizedOperations",
     "clientId", "clientHost", "rack", "rackId", "clusterId",
 })  # fmt: skip
 """Fields that clients only display. In an API without an entry in FIELDS, all other fields are assumed to matter."""

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Final
 
 from compat.harness.bounded_wire import RESPONSE_TO_ACKS_0
-from compat.kit.differential.run import TRANSIENT
+from compat.kit.differential.run import IGNORED_SETTINGS, TRANSIENT
 from compat.kit.differential.step import Step
 from compat.kit.findings import client_use
 from compat.kit.findings.mismatches import Kind, Mismatch, is_failure
@@ -46,6 +46,10 @@ def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
         if mismatch.target == RESPONSE_TO_ACKS_0:
             return grade, "Clients expect no response, so all later responses on the connection are off by one."
         return grade, "A client loses the connection and all requests that are pending on it."
+    if mismatch.field == IGNORED_SETTINGS:
+        return grade, "Records are deleted too early, or not compacted, although the application has asked otherwise."
+    if mismatch.field == "baseOffset" and "retry" in step.request:
+        return grade, "Either the retried batch is stored twice, or the producer reports a wrong offset for it."
     if mismatch.kind == Kind.STUCK:
         return grade, "A client that waits for the same thing makes no progress."
     effect = _use_of(step, mismatch)
@@ -75,7 +79,8 @@ def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
 def _use_of(step: Step, mismatch: Mismatch) -> str | None:
     """Return what clients do with the field, or None if they ignore the mismatch."""
     field, api = mismatch.field, step.api.partition(" ")[0]
-    if mismatch.is_beside_error or mismatch.kind in (Kind.NULL, Kind.ORDER) or field in client_use.INFORMATIVE:
+    is_formal = mismatch.kind == Kind.NULL or (mismatch.kind == Kind.ORDER and not field.endswith("Values"))
+    if mismatch.is_beside_error or is_formal or field in client_use.INFORMATIVE:
         return None
     if api not in client_use.FIELDS or not field:
         return "Applications and tools can read this field."
@@ -86,5 +91,4 @@ def _use_of(step: Step, mismatch: Mismatch) -> str | None:
         entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
         if all(row.get("committedOffset") == -1 for row in entry.get("partitions", [entry])):
             return None  # a partition without a committed offset may be left out
-    outer = mismatch.path.split(".")[1].partition("[")[0]
-    return uses.get(field) or (uses.get(outer) if outer in ("latestValues", "owners") else None)
+    return uses.get(field)

@@ -10,21 +10,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from difflib import SequenceMatcher
+from itertools import takewhile
 from typing import Final, NamedTuple
 
+from compat.harness.bounded_wire import MALFORMED, RESPONSE_TO_ACKS_0, WRONG_CORRELATION_ID
 from compat.kit.coverage import error_codes_in
-from compat.kit.differential.run import NEEDS_LIVE_KAFKA
+from compat.kit.differential.run import IGNORED_SETTINGS, NEEDS_LIVE_KAFKA
 from compat.kit.differential.step import SILENT, STOPPED, Skipped, Step
 from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.grades import Grade, grade_of
 from compat.kit.findings.mismatches import Kind, Mismatch, Variables, is_failure, mismatches
 from compat.kit.findings.ordinary import SETUP
+from compat.kit.findings.record_sets import NO_RECORDS
 from compat.kit.guard.rules import READS
 from compat.kit.running import CaseResult
 from klamm.kproto import errors
 
 FOLLOWS: Final = "it follows from an earlier difference in the case"
 NOT_REPEATED: Final = "the difference appeared in only one of two runs of the case"
+_OTHER_STEP: Final = "the case takes other steps than on the reference"
 GOES_ON: Final = "the case goes on"
 """The reference's outcome in a step at which the case stopped on the tested server."""
 
@@ -55,6 +59,8 @@ class Finding(NamedTuple):
     def cause(self) -> str:
         """The id that findings with the same cause share. It is the same in every run."""
         api, (kind, _, field, target, reference, _, is_beside_error) = self.target.api, self.mismatch
+        if self.is_about_ignored_settings:
+            return "CreateTopics/ignores-settings"
         if kind == Kind.FAILURE:
             if not is_failure(target):
                 return f"{api}/responds"
@@ -71,6 +77,19 @@ class Finding(NamedTuple):
         if is_beside_error:
             return f"{api}/fields-beside-an-error"
         return f"{api}/{kind}/{field}".rstrip("/").replace(" ", "-")
+
+    @property
+    def is_about_ignored_settings(self) -> bool:
+        is_listed_wrongly = self.mismatch.kind == Kind.VALUE and self.mismatch.field in ("value", "configSource")
+        return self.target.api == "CreateTopics" and (is_listed_wrongly or self.mismatch.field == IGNORED_SETTINGS)
+
+    @property
+    def is_beyond_timing(self) -> bool:
+        """Whether no delay can explain the finding, so that seeing it once is enough."""
+        if self.mismatch.kind == Kind.FAILURE:
+            return self.mismatch.target in (MALFORMED, WRONG_CORRELATION_ID, RESPONSE_TO_ACKS_0)
+        is_late = self.mismatch.field == NO_RECORDS
+        return self.mismatch.kind == Kind.RECORDS and self.grade == Grade.SERIOUS and not is_late
 
 
 class Verdict(NamedTuple):
@@ -107,6 +126,8 @@ def judge(
             judging.add(step, partners[step.number])
         elif step.api == STOPPED and not result.broken and (step.number <= len(references) or not result.cut):
             judging.add_stop(step)
+    if not result.cut and not result.broken:
+        judging.check_same_steps(targets, references)
     return judging.verdict
 
 
@@ -151,11 +172,12 @@ class _Judge:
     def add(self, target: Step, reference: Step | None) -> None:
         self._excuse_for_a_stop = ""
         if reference is None:
-            self._leave_out(target, self._why_parted(target) or FOLLOWS, has_parted=True)
+            self._leave_out(target, self._why_parted(target) or _OTHER_STEP, has_parted=True)
         elif isinstance(target.outcome, Skipped) or isinstance(reference.outcome, Skipped):
             self._add_skipped(target, reference)
         elif target.outcome == reference.outcome or self._is_known(target, reference):
             self.verdict.steps.append((target, reference))
+            self._variables.add_equal(target.outcome)
         else:
             request = target.sent and target.sent.request
             self._weigh(target, reference, mismatches(target.outcome, reference.outcome, self._variables, request))
@@ -169,11 +191,29 @@ class _Judge:
             return
         if is_failure(stop.outcome):
             mismatch = Mismatch(Kind.FAILURE, "", "", stop.outcome, GOES_ON)
+        elif stop.detail.startswith(IGNORED_SETTINGS):
+            mismatch = Mismatch(Kind.STUCK, "", IGNORED_SETTINGS, stop.detail, "the topic has the requested settings")
         elif codes := [code for code in error_codes_in(stop.outcome) if code]:
             mismatch = Mismatch(Kind.ERROR, "", "errorCode", codes[0], errors.NONE)
         else:
             mismatch = Mismatch(Kind.STUCK, "", "", stop.detail or "the response lacks an entry", GOES_ON)
         self._weigh(target, Step(api, version, SETUP, GOES_ON), [mismatch])
+
+    def check_same_steps(self, targets: Sequence[Step], references: Sequence[Step]) -> None:
+        """Add a finding if the case took other steps on the tested server, and no difference explains that."""
+        verdict = self.verdict
+        is_explained = any(one.grade != Grade.COSMETIC or one.mismatch.kind == Kind.ERROR for one in verdict.findings)
+        if is_explained or verdict.skipped or verdict.allowed or verdict.not_counted.keys() - {_OTHER_STEP}:
+            return
+        if verdict.not_counted or len(targets) != len(references):
+            shared = (one[:2] == other[:2] for one, other in zip(targets, references, strict=False))
+            index = sum(1 for _ in takewhile(bool, shared))
+            step = (references if index < len(references) else targets)[
+                min(index, max(len(targets), len(references)) - 1)
+            ]
+            target = Step(step.api, step.version, SETUP, _OTHER_STEP, number=step.number)
+            self._parted.clear()
+            self._weigh(target, target._replace(outcome=GOES_ON), [Mismatch(Kind.STUCK, "", "", _OTHER_STEP, GOES_ON)])
 
     def _add_skipped(self, target: Step, reference: Step) -> None:
         ours, theirs = target.outcome, reference.outcome
@@ -225,7 +265,13 @@ class _Judge:
 
     def _grade(self, target: Step, mismatch: Mismatch) -> tuple[Grade, str]:
         grade, effect = grade_of(self._case, target, mismatch)
-        if grade == Grade.SERIOUS and self._allowances and self._allowances.is_outdated(target.api, target.version):
+        # A request that prepares a case has a fixed version, which says nothing about the newer versions.
+        if (
+            grade == Grade.SERIOUS
+            and target.request != SETUP
+            and self._allowances
+            and self._allowances.is_outdated(target.api, target.version)
+        ):
             return Grade.UNUSUAL, f"{effect} However, the common clients use a newer version of this API."
         return grade, effect
 

@@ -18,7 +18,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.proxy.comparison import ABSENT
 from klamm.proxy.normalize import Json, identity
 
-_VARIABLE: Final = re.compile(r"<(\w+)(?: of .*)? [0-9]+>")
+_VARIABLE: Final = re.compile(r"<(\w+)(?: of [^<>]*)? [0-9]+>")
 _EMPTY: Final[tuple[Json, ...]] = (None, "", [], ABSENT)
 
 
@@ -62,6 +62,15 @@ class Variables:
     def __init__(self) -> None:
         self._of_reference: dict[str, str] = {}
         self._of_target: dict[str, str] = {}
+        self._equal: list[Json] = []
+
+    def add_equal(self, value: Json) -> None:
+        """Pair the variables in a value that both servers have sent with themselves, when a pair is next needed."""
+        self._equal.append(value)
+
+    def _pair(self, target: str, reference: str) -> None:
+        if target not in self._of_target and reference not in self._of_reference:
+            self._of_target[target], self._of_reference[reference] = reference, target
 
     def are_same(self, target: Json, reference: Json) -> bool:
         if not (isinstance(target, str) and isinstance(reference, str)):
@@ -69,8 +78,10 @@ class Variables:
         matches = _VARIABLE.fullmatch(target), _VARIABLE.fullmatch(reference)
         if matches[0] is None or matches[1] is None or matches[0][1] != matches[1][1]:
             return False
-        if target not in self._of_target and reference not in self._of_reference:
-            self._of_target[target], self._of_reference[reference] = reference, target
+        for match in _VARIABLE.finditer(repr(self._equal)):
+            self._pair(match[0], match[0])
+        self._equal.clear()
+        self._pair(target, reference)
         return self._of_target.get(target) == reference
 
 
@@ -104,6 +115,7 @@ class _Walk:
 
     def value(self, place: _Place, target: Json, reference: Json) -> Iterator[Mismatch]:
         if target == reference:
+            self._variables.add_equal(target)
             return
         if place.field == "records" and (isinstance(target, dict) or isinstance(reference, dict)):
             start = self._fetch_offsets.get(place.entries[1].get("partitionIndex"), 0)

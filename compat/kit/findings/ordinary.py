@@ -14,8 +14,9 @@ SETUP: Final = "while preparing the case"
 
 _ALL: Final = ".*"
 NOTES: Final[Mapping[str, str]] = {
-    "everyday.compacted_topic": "the .*",
+    "everyday.compacted_topic": "(?!a record without a key).*",
     "api_versions.advertised": _ALL,
+    "api_versions.consistent": _ALL,
     "api_versions.too_new": "the newest version that clients send",
     "client_batches.stored_as_kafka_stores_them": r"[^:]*(: read back)?",
     "configs.describe_some": "two keys",

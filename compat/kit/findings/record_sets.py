@@ -73,6 +73,8 @@ def _offset_problem(ours: list[int], theirs: list[int], count: int) -> str:
         return REPEATED
     if any(offset not in ours for offset in theirs if ours[0] < offset < ours[-1]):
         return GAP
+    if any(offset not in theirs for offset in ours if offset < theirs[-1]):
+        return UNEXPECTED
     if ours[-1] < theirs[0]:
         return NO_RECORDS
     return GAP if ours[0] > theirs[0] else ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Final
 
 from compat.harness.bounded_wire import MALFORMED, RESPONSE_TO_ACKS_0, WRONG_CORRELATION_ID
@@ -26,7 +27,7 @@ _FAILURES: Final = {
 _RECORDS: Final = {
     record_sets.DAMAGED: "{api} returns a record batch that cannot be decoded.",
     record_sets.NO_RECORDS: "{api} returns no records where Kafka returns some.",
-    record_sets.UNEXPECTED: "{api} returns records where Kafka returns none.",
+    record_sets.UNEXPECTED: "{api} returns records that Kafka does not.",
     record_sets.GAP: "{api} leaves out records that Kafka returns.",
     record_sets.REPEATED: "{api} returns records whose offsets do not rise.",
     record_sets.AMOUNT: "{api} returns more or fewer records at a time than Kafka.",
@@ -34,6 +35,10 @@ _RECORDS: Final = {
 }
 _FIELDS: Final = {
     "committedValues": "A read_committed consumer sees other records than on Kafka.",
+    "consumedValues": "A consumer that reads a partition to its end gets other records than on Kafka.",
+    "latestValues": "The latest values in a compacted topic differ from those on Kafka.",
+    "idOfTheCreatedTopic": "Metadata returns another id for a topic than CreateTopics.",
+    "differFromVersion0": "ApiVersions lists other APIs or ranges than in its own version 0.",
     "owners": "The members of a consumer group do not end up with each partition exactly once.",
 }
 _SHOWN: Final = {"<text>": "a message", ABSENT: "absent", CLOSED: "closes the connection", SILENT: "no response"}
@@ -47,10 +52,16 @@ def error_text(code: int) -> str:
     return f"{errors.name_of(code) if is_known else 'an undefined error'} ({code})"
 
 
-def sentence(finding: Finding, api_count: int = 1) -> str:
+def sentence(finding: Finding, api_count: int = 1, reference_name: str = "Kafka") -> str:
     """Describe a finding whose cause affects `api_count` APIs."""
+    return one_line(re.sub(r"\bKafka\b", reference_name, _sentence(finding, api_count)))
+
+
+def _sentence(finding: Finding, api_count: int) -> str:
     kind, _, field, target, reference, _, is_beside_error = finding.mismatch
     api = finding.target.api + (f" (and {api_count - 1} more)" if api_count > 1 else "")
+    if finding.is_about_ignored_settings:
+        return "CreateTopics succeeds, but the topic does not get the requested settings."
     if kind == Kind.FAILURE:
         if is_failure(target):
             return _FAILURES[target].format(api=api)
@@ -60,7 +71,7 @@ def sentence(finding: Finding, api_count: int = 1) -> str:
         ours, theirs = (f"fails with {error_text(code)}" if code else "succeeds" for code in (target, reference))
         return f"{api} {ours} where Kafka {theirs}."
     if kind == Kind.STUCK:
-        return f"A case cannot go on after {api}: {target}."
+        return f"A case cannot go on after {api}: {_cut(target)}."
     if kind == Kind.RECORDS:
         return _RECORDS.get(field, f"{{api}} returns a record with a different {field} field.").format(api=api)
     if field in _FIELDS:
@@ -81,7 +92,7 @@ def values_of(finding: Finding) -> tuple[str, str]:
     if kind == Kind.ERROR:
         return error_text(target), error_text(reference)
     if kind == Kind.FAILURE:
-        detail = f" ({finding.target.detail})" if finding.target.detail else ""
+        detail = f" ({_cut(finding.target.detail)})" if finding.target.detail else ""
         return _outcome(target) + detail, _outcome(reference)
     if kind in (Kind.RECORDS, Kind.STUCK):
         return _cut(target), _cut(reference)
@@ -101,5 +112,11 @@ def shown(value: Json) -> str:
     return _cut(json.dumps(value, ensure_ascii=False))
 
 
+def one_line(text: str) -> str:
+    """Return a server's text without line breaks, so that it cannot pose as a line of the report."""
+    return "\\n".join(text.splitlines())
+
+
 def _cut(text: str) -> str:
+    text = one_line(text)
     return text if len(text) <= _VALUE_CHARACTERS_MAX else f"{text[:_VALUE_CHARACTERS_MAX]}…"

@@ -69,7 +69,7 @@ class _Cleanup:
         empty_rounds = 0
         with self._client:
             while True:
-                left = [name for step in (self._look, *steps) for name in self._try(step)]
+                left = self._try(self._look) or [name for step in steps for name in self._try(step)]
                 empty_rounds = 0 if left else empty_rounds + 1
                 if empty_rounds == 2 or time.monotonic() > deadline or self._failures > _FAILURES_MAX:
                     return list(dict.fromkeys(left))

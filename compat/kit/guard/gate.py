@@ -42,6 +42,8 @@ def gated(target: Target) -> Iterator[tuple[Target, list[str]]]:
     if not isinstance(target, ExternalTarget) or (target.server.guard is None and target.access == OPEN):
         yield target, []
         return
+    if not target.server.brokers:
+        raise RuntimeError(f"{target.name} lists no broker in Metadata, so no client can use it")
     target.probe_topics(prefers_one_replica=False)
     gate = _Gate(target)
     os.environ[PREFIX_VARIABLE] = target.server.guard.prefix if target.server.guard else ""

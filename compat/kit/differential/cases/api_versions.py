@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from compat.harness.access import connect
 from compat.harness.bounded_wire import InvalidResponse
 from compat.kit.differential.cases import case
@@ -19,6 +21,31 @@ _NAMES = (("", "1"), ("a", ""), ("a b", "1"), ("-a", "1"), ("a-", "1"), ("a.b-c"
 def advertised(run: Run) -> None:
     for version in run.versions(ApiVersionsRequest):
         run.ask(ApiVersionsRequest, version, client_software_name="compat", client_software_version="1.0")
+
+
+@case
+def consistent(run: Run) -> None:
+    """A server may advertise what it likes, but must advertise the same in every version."""
+
+    def ranges(answer: Any) -> set[tuple[int, int, int]]:
+        return {(row.api_key, row.min_version, row.max_version) for row in answer.api_keys}
+
+    def show(answer: Any) -> dict[str, Any]:
+        return {
+            "errorCode": answer.error_code,
+            "differFromVersion0": sorted({row[0] for row in ranges(answer) ^ first}),
+        }
+
+    first = ranges(run.quiet(ApiVersionsRequest, 0))
+    for version in run.versions(ApiVersionsRequest, low=1):
+        run.ask(
+            ApiVersionsRequest,
+            version,
+            "the list",
+            show=show,
+            client_software_name="compat",
+            client_software_version="1",
+        )
 
 
 @case

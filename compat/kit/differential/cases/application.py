@@ -63,22 +63,28 @@ class App:
     ) -> Any:
         return self.ask(FetchRequest, note, **_fetch_query(topic, offset, partition, limit), **more)
 
-    def read_committed(self, note: str, topic: Topic, *expected: str) -> None:
-        """Record the values that a read_committed consumer gets from offset 0, after giving markers time to arrive."""
-        values: list[str] = []
-        for _ in patiently(self.run):
-            values, offset = [], 0
-            for _ in range(_FETCHES_MAX):
-                answer = self.quiet(FetchRequest, isolation_level=COMMITTED, **_fetch_query(topic, offset))
-                more, next_offset = _committed_values(answer.responses[0].partitions[0], offset)
-                values += more
-                if next_offset == offset:
-                    break
-                offset = next_offset
-            if set(expected) <= set(values):
+    def consume(self, topic: Topic, isolation_level: int = 0) -> tuple[int, list[tuple[str, str | None]]]:
+        """Fetch until no more records come. Return the last error code, and the keys and values."""
+        rows, offset = [], 0
+        for _ in range(_FETCHES_MAX):
+            answer = self.quiet(FetchRequest, isolation_level=isolation_level, **_fetch_query(topic, offset))
+            partition = answer.responses[0].partitions[0]
+            more, next_offset = _visible_records(partition, offset)
+            rows += more
+            if next_offset == offset:
                 break
-        outcome = {"errorCode": answer.responses[0].partitions[0].error_code, "committedValues": values}
-        self.run.record("Fetch", self.versions[FetchRequest], note, outcome)
+            offset = next_offset
+        return partition.error_code, rows
+
+    def read(self, note: str, topic: Topic, at_least: int, isolation_level: int = 0) -> None:
+        """Record the values that a consumer gets from offset 0, after giving `at_least` records time to appear."""
+        for _ in patiently(self.run):
+            code, rows = self.consume(topic, isolation_level)
+            if len(rows) >= at_least:
+                break
+        field = "committedValues" if isolation_level else "consumedValues"
+        values = [value and value[:20] for _, value in rows]
+        self.run.record("Fetch", self.versions[FetchRequest], note, {"errorCode": code, field: values})
 
     def list_offset(self, note: str, topic: Topic, timestamp: int, isolation_level: int = 0) -> None:
         self.ask(ListOffsetsRequest, note, isolation_level=isolation_level, **_offset_query(topic, timestamp))
@@ -132,10 +138,11 @@ def everyday(
 
 def patiently(run: Run) -> Iterator[int]:
     """Yield attempts for a few seconds. Unlike `run.attempts`, it then ends, so that the next step shows the result."""
-    deadline = time.monotonic() + run.plan.timeout_s / 4
+    deadline = time.monotonic() + run.plan.timeout_s / (4 if run.fruitless_waits < 2 else 40)
     for attempt in run.attempts("a change does not take effect"):
         yield attempt
         if time.monotonic() > deadline:
+            run.fruitless_waits += 1
             return
 
 
@@ -145,8 +152,12 @@ def _fetch_query(topic: Topic, offset: int, partition: int = 0, limit: int = 1 <
     return {"replica_id": -1, "max_wait_ms": 10, "min_bytes": 1, "max_bytes": 1 << 20, "topics": topics}
 
 
-def _committed_values(partition: Any, offset: int) -> tuple[list[str], int]:
-    """Return the values that a read_committed consumer takes from a response, and its next fetch offset."""
+def _text(data: bytes | None) -> str | None:
+    return None if data is None else bytes(data).decode(errors="replace")
+
+
+def _visible_records(partition: Any, offset: int) -> tuple[list[tuple[str, str | None]], int]:
+    """Return the keys and values that a consumer takes from a response, and its next fetch offset."""
     pending = sorted((row.first_offset, row.producer_id) for row in partition.aborted_transactions or ())
     aborted: set[int] = set()
     values = []
@@ -158,7 +169,7 @@ def _committed_values(partition: Any, offset: int) -> tuple[list[str], int]:
             if any(records.control_type(row.key) == records.CONTROL_ABORT for row in rows):
                 aborted.discard(each.producer_id)
         elif not (each.is_transactional and each.producer_id in aborted):
-            values += [bytes(row.value or b"").decode(errors="replace") for row in rows]
+            values += [(_text(row.key) or "", _text(row.value)) for row in rows]
         offset = max(offset, each.next_offset)
     return values, offset
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from compat.kit.differential.cases.application import (
     EARLIEST,
     LATEST,
@@ -11,7 +9,6 @@ from compat.kit.differential.cases.application import (
     everyday,
 )
 from compat.kit.differential.run import TIMESTAMP, batch, records_for
-from klamm.kproto import batch_json
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
@@ -22,14 +19,17 @@ from klamm.kproto.messages.produce import ProduceRequest
 @everyday(MetadataRequest, ProduceRequest, FetchRequest, ListOffsetsRequest)
 def produce_and_consume(app: App) -> None:
     topic = app.run.topic(2)
-    app.ask(MetadataRequest, "a topic with two partitions", topics=[{"name": topic.name}],
-            allow_auto_topic_creation=False)  # fmt: skip
+    asked = {"topics": [{"name": topic.name}], "allow_auto_topic_creation": False}
+    answer = app.ask(MetadataRequest, "a topic with two partitions", **asked)
+    is_same = all(row.topic_id in (topic.topic_id, bytes(16)) for row in (answer.topics if answer else ()))
+    app.run.record("Metadata", app.versions[MetadataRequest], "a topic's id", {"idOfTheCreatedTopic": is_same})
     app.fetch("an empty partition", topic)
     headers = (("trace", b"1"), ("trace", b"2"), ("none", None))
     app.produce("three records with headers", topic, batch(b"a", b"b", b"c", key=b"k", headers=headers))
     app.produce("an empty and a null value", topic, batch(b"", None, timestamp=TIMESTAMP + 10), acks=1)
     app.produce("a gzip batch", topic, batch(b"d" * 500, b"e", timestamp=TIMESTAMP + 20, compression=1))
     app.produce("the second partition", topic, batch(b"other"), partition=1)
+    app.read("all records", topic, 7)
     app.fetch("from the beginning", topic)
     app.fetch("from the middle of a batch", topic, 1)
     app.fetch("from a later batch", topic, 5)
@@ -49,7 +49,7 @@ def acks_0(app: App) -> None:
     topic = app.run.topic()
     app.run.client.send(ProduceRequest, app.versions[ProduceRequest], **records_for(topic, batch(b"a"), acks=0))
     app.produce("the request after one with acks=0", topic, batch(b"b"))
-    app.fetch("both records", topic)
+    app.read("both records", topic, 2)
 
 
 @everyday(InitProducerIdRequest, ProduceRequest)
@@ -69,21 +69,18 @@ def idempotence(app: App) -> None:
     ):
         identity = {"producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch + epoch}
         app.produce(note, topic, batch(b"a", b"%d" % sequence, base_sequence=sequence, **identity))
-    app.fetch("every batch once", topic)
+    app.read("every batch once", topic, 10)
 
 
 @everyday()
 def compacted_topic(app: App) -> None:
     """The latest value of each key must be readable, whether or not the server has compacted the topic by then."""
-
-    def latest_values(answer: Any) -> dict[str, Any]:
-        partition = answer.responses[0].partitions[0]
-        rows = batch_json.describe(bytes(partition.records or b"")).get("records", ())
-        values = {row["key"]: row["value"] for row in rows}
-        return {"errorCode": partition.error_code, "latestValues": {k: v for k, v in values.items() if v is not None}}
-
     topic = app.run.topic(cleanup_policy="compact")
     for key, value in ((b"kept", b"old"), (b"deleted", b"old"), (b"kept", b"new"), (b"deleted", None), (b"once", b"1")):
         app.produce(f"the key {key.decode()}", topic, batch(value, key=key))
+    code, rows = app.consume(topic)
+    latest = sorted(f"{key}={value}" for key, value in dict(rows).items() if key and value is not None)
+    app.run.record(
+        "Fetch", app.versions[FetchRequest], "the latest values", {"errorCode": code, "latestValues": latest}
+    )
     app.produce("a record without a key", topic, batch(b"no key"))
-    app.fetch("the latest values", topic, show=latest_values)

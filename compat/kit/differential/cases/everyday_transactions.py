@@ -63,15 +63,15 @@ def _commit_and_abort(app: App, *, is_v2: bool) -> None:
     topic = app.run.topic()
     producer = _Transactional(app, app.find_coordinator(TRANSACTION, "transaction"), "a new producer", is_v2=is_v2)
     producer.send("records of the first transaction", topic, b"first")
-    app.read_committed("read_committed during an open transaction", topic)
+    app.read("read_committed during an open transaction", topic, 0, COMMITTED)
     app.list_offset("read_committed during an open transaction", topic, LATEST, COMMITTED)
     producer.end("a commit", is_commit=True)
-    app.read_committed("read_committed after a commit", topic, "first")
+    app.read("read_committed after a commit", topic, 1, COMMITTED)
     producer.send("records of the second transaction", topic, b"aborted")
     producer.end("an abort", is_commit=False)
     producer.send("records of the third transaction", topic, b"third")
     producer.end("a commit after an abort", is_commit=True)
-    app.read_committed("read_committed after an abort and a commit", topic, "first", "third")
+    app.read("read_committed after an abort and a commit", topic, 2, COMMITTED)
 
 
 @everyday(
@@ -104,7 +104,7 @@ def zombie_producer(app: App) -> None:
     zombie.send("more records of the fenced producer", topic, b"zombie", is_first=False)
     zombie.end("a commit by the fenced producer", is_commit=True)
     successor.end("a commit by the new producer", is_commit=True)
-    app.read_committed("read_committed after the takeover", topic, "successor")
+    app.read("read_committed after the takeover", topic, 1, COMMITTED)
 
 
 @everyday(AddOffsetsToTxnRequest, TxnOffsetCommitRequest, EndTxnRequest, highest=_CLASSIC_TRANSACTIONS)

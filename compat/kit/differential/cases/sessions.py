@@ -12,7 +12,7 @@ from pathlib import Path
 from compat.features.proxy.record import SESSIONS
 from compat.harness.external import ExternalTarget
 from compat.kit.differential.cases import add_case
-from compat.kit.differential.run import NotServed, Run
+from compat.kit.differential.run import NEEDS_LIVE_KAFKA, NotServed, Run
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.proxy.replay import Replay
@@ -26,7 +26,7 @@ def _say(run: Run, path: Path) -> None:
     with open(path, encoding="utf-8") as file:
         trace = read_trace(file)
     if isinstance(run.target, ExternalTarget) and run.plan.accepted:
-        raise NotServed("a replayed session needs a live Kafka")
+        raise NotServed(NEEDS_LIVE_KAFKA)
     asyncio.run(asyncio.wait_for(_said(run, trace), 3 * run.plan.timeout_s))
     # The names are the recording's: the next run must find a broker that has never heard of them.
     run.quiet(DeleteTopicsRequest, 4, topic_names=["orders"], timeout_ms=30000)

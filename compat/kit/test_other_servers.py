@@ -1,0 +1,311 @@
+"""The kit as the maker of another server uses it. The server is klamm, behind a relay that breaks some responses."""
+
+import json
+import os
+import shlex
+import socket
+import struct
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager, suppress
+from xml.etree import ElementTree
+
+import pytest
+
+from compat.harness.kafka_jars import ROOT
+from klamm.kproto import apis, errors, records
+from klamm.kproto.messages.api_versions import ApiVersionsResponse
+from klamm.kproto.messages.fetch import FetchResponse
+from klamm.kproto.messages.offset_commit import OffsetCommitResponse
+from klamm.kproto.record_encoding import Record
+from klamm.testing import Cluster
+
+STRICT = {"klamm.lenient": "false", "group.initial.rebalance.delay.ms": "0"}
+CLOSE = object()
+
+
+@pytest.fixture(scope="module")
+def klamm():
+    with Cluster(config=STRICT, process=True) as cluster:
+        yield cluster
+
+
+def framed(body):
+    return struct.pack(">i", len(body)) + body
+
+
+def read_frame(stream):
+    head = stream.read(4)
+    return stream.read(struct.unpack(">i", head)[0]) if len(head) == 4 else None
+
+
+@contextmanager
+def relay(cluster, api, spoil):
+    """Yield the address of a relay that sends `spoil(version, response)` in place of each response of one API."""
+    host, port = cluster.bootstrap_servers.rsplit(":", 1)
+
+    def serve(client):
+        versions = {}
+        with suppress(OSError), client, socket.create_connection((host, int(port))) as server:
+            threading.Thread(target=respond, args=(server, client, versions), daemon=True).start()
+            with client.makefile("rb") as requests:
+                while (frame := read_frame(requests)) is not None:
+                    versions[frame[4:8]] = struct.unpack(">hh", frame[:4])
+                    server.sendall(framed(frame))
+                    if api == "acks=0" and b"\xff\xff\x00\x00\x00\x00\x75\x30" in frame[:40]:
+                        client.sendall(framed(frame[4:8] + bytes(8)))
+            server.shutdown(socket.SHUT_RDWR)
+
+    def respond(server, client, versions):
+        with suppress(OSError, ValueError), server.makefile("rb") as responses:
+            while (frame := read_frame(responses)) is not None:
+                key, version = versions[frame[:4]]
+                if (data := spoil(version, frame) if key == api else framed(frame)) is CLOSE:
+                    break
+                client.sendall(data)
+            client.shutdown(socket.SHUT_RDWR)
+
+    def accept():
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, daemon=True).start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+        listener.shutdown(socket.SHUT_RDWR)
+
+
+def changed(response_class, change, only_version):
+    """Return a `spoil` function that changes the decoded response of one version with a plain header."""
+
+    def spoil(version, frame):
+        if version != only_version:
+            return framed(frame)
+        response = response_class.decode_from(frame, 4, version)[0]
+        change(response)
+        return framed(frame[:4] + response.encode(version))
+
+    return spoil
+
+
+def command(*arguments, **variables):
+    done = subprocess.run(
+        [sys.executable, "-m", "klamm", "compat", "run", *map(str, arguments)],
+        cwd=ROOT, env={**os.environ, **variables}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert "Traceback" not in done.stderr, done.stderr
+    return done
+
+
+def run(tmp_path, address, cases, *more, against="recorded"):
+    """Return the finished process and its report."""
+    path = tmp_path / "report.json"
+    only = [f"--only={name}" for name in cases.split()]
+    done = command(
+        "--bootstrap", address, "--against", against, "--no-suites", "--timeout=3", "--json", path, *only, *more
+    )
+    assert done.returncode in (0, 1), done.stderr
+    return done, json.loads(path.read_text())
+
+
+def causes(report):
+    return {cause["id"]: cause["grade"] for cause in report["causes"]}
+
+
+def test_without_java_the_recordings_are_the_reference(klamm, tmp_path):
+    nothing = {"PATH": str(tmp_path), "KLAMM_CACHE": str(tmp_path), "DOCKER_HOST": f"unix://{tmp_path}/none.sock"}
+    chosen = ("--bootstrap", klamm.bootstrap_servers, "--only", "everyday.acks_0")
+    done = command(*chosen, **nothing)
+    assert (done.returncode, "(recorded)" in done.stdout.splitlines()[0], "Java" in done.stderr) == (0, True, True)
+    live = command(*chosen, "--against", "kafka", **nothing)
+    assert (live.returncode, "Java" in live.stderr) == (2, True)
+
+
+def test_a_wrong_address_fails_before_kafka_starts(tmp_path):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        done = command("--bootstrap", f"127.0.0.1:{unused.getsockname()[1]}", KLAMM_CACHE=str(tmp_path))
+    assert (done.returncode, "refused" in done.stderr, list(tmp_path.iterdir())) == (2, True, [])
+
+
+def test_legal_settings_are_not_blamed(tmp_path):
+    settings = {
+        "node.id": 7, "log.initial.task.delay.ms": 0, "log.retention.check.interval.ms": 5, "num.partitions": 4,
+        "log.message.timestamp.type": "LogAppendTime", "compression.type": "zstd", "broker.rack": "east",
+        "group.min.session.timeout.ms": 6000, "offset.metadata.max.bytes": 100,
+    }  # fmt: skip
+    cases = "fetch.offsets produce.success configs.describe_some metadata.auto_creation offsets.commit_and_fetch"
+    with Cluster(config=STRICT | settings, process=True) as cluster:
+        done, report = run(
+            tmp_path, cluster.bootstrap_servers, f"{cases} scenarios.a_member_falls_silent topics.create"
+        )
+    assert (causes(report), done.returncode) == ({}, 0)
+    assert report["equal"] > 500
+
+
+def test_an_older_server_gets_the_same_verdicts_from_the_recording(tmp_path):
+    """Its requests are sent in the nearest version, so that later offsets are those of the recording."""
+    old = STRICT | {"klamm.api.versions": "Produce=8,Fetch=11,FindCoordinator=2,CreateTopics=4,Metadata=8,EndTxn=2"}
+    cases = "everyday.produce_and_consume everyday.transactions everyday.committed_offsets produce.idempotence"
+    with Cluster(config=old, process=True) as cluster:
+        done, report = run(tmp_path, cluster.bootstrap_servers, f"{cases} produce.success")
+    assert (causes(report), done.returncode) == ({}, 0)
+    assert {row["version"] for row in report["api_versions"] if row["api"] == "Produce"} == set(range(3, 9))
+    assert "produce.success" in report["needs_live_kafka"]  # it reads back with Fetch v12
+    assert "produce.idempotence" not in report["needs_live_kafka"]
+
+
+def with_a_bomb(response):
+    bomb = records.build_batch([Record(offset=0, timestamp=0, key=None, value=bytes(30 << 20))], compression=1)
+    response.responses[0].partitions[0].records = bomb
+
+
+@pytest.mark.parametrize(
+    ("spoil", "cause", "detail"),
+    [
+        (lambda version, frame: framed(frame[:11]), "Fetch/malformed-response", "begins with"),
+        (lambda version, frame: struct.pack(">i", 2**31 - 1) + frame, "Fetch/malformed-response", "2147483647 bytes"),
+        (changed(FetchResponse, with_a_bomb, 11), "Fetch/malformed-response", "after decompression"),
+        (lambda version, frame: framed(b"\0\0\x30\0" + frame[4:]), "Fetch/wrong-correlation-id", "oldest pending"),
+        (lambda version, frame: CLOSE, "Fetch/closed", "closes the connection"),
+        (lambda version, frame: framed(frame)[:-1], "Fetch/no-answer", "no response"),
+    ],
+    ids=["cut short", "huge", "bomb", "correlation id", "closed", "silent"],
+)
+def test_a_failure_is_a_finding_and_the_run_goes_on(klamm, tmp_path, spoil, cause, detail):
+    with relay(klamm, apis.FETCH, spoil) as address:
+        done, report = run(tmp_path, address, "everyday.compacted_topic metadata.everything")
+    assert (causes(report), done.returncode) == ({cause: "serious"}, 1)
+    assert detail in report["causes"][0]["example"]["target"]
+    assert {row["case"]: row["unexplained"] for row in report["by_case"] if row["equal"]} == {
+        "everyday.compacted_topic": 1,
+        "metadata.everything": 0,
+    }
+
+
+def test_a_response_to_acks_0_is_named_as_the_cause(klamm, tmp_path):
+    with relay(klamm, "acks=0", None) as address:
+        _, report = run(tmp_path, address, "everyday.acks_0")
+    assert causes(report) == {"Produce/response-to-acks=0": "serious"}
+
+
+def test_a_malformed_refusal_of_a_new_api_versions_request(klamm, tmp_path):
+    def spoil(version, frame):
+        return framed(frame if version < 3 else frame[:4] + bytes.fromhex("00230100120000000200000000"))
+
+    with relay(klamm, apis.API_VERSIONS, spoil) as address:
+        _, report = run(tmp_path, address, "api_versions.too_new everyday.acks_0")
+    assert list(causes(report)) == ["ApiVersions/malformed-response"]
+    assert report["equal"] == 22
+
+
+def without(*keys):
+    def change(response):
+        response.api_keys = [row for row in response.api_keys if row.api_key not in keys]
+
+    return changed(ApiVersionsResponse, change, 0)
+
+
+def test_without_create_topics_topics_are_auto_created(klamm, tmp_path):
+    with relay(klamm, apis.API_VERSIONS, without(apis.CREATE_TOPICS)) as address:
+        done, report = run(tmp_path, address, "everyday.idempotence everyday.compacted_topic")
+    assert (causes(report), done.returncode) == ({"CreateTopics/missing": "unusual"}, 0)
+    assert [(row["equal"], "CreateTopics" in row.get("cut", "")) for row in report["by_case"]] == [
+        (121, False),
+        (0, True),
+    ]
+    assert klamm.topics() == []
+
+
+def test_the_guard_creates_no_topic_that_it_cannot_delete(klamm, tmp_path):
+    with relay(klamm, apis.API_VERSIONS, without(apis.DELETE_TOPICS)) as address:
+        done, report = run(
+            tmp_path, address, "everyday.acks_0 topics.create metadata.auto_creation groups.static_members"
+        )
+    assert (klamm.topics(), report["equal"] > 0, "--disposable" in done.stdout) == ([], True, True)
+
+
+def test_a_baseline_fails_only_on_what_got_worse(klamm, tmp_path):
+    def rejects(response):
+        response.topics[0].partitions[0].error_code = errors.REBALANCE_IN_PROGRESS
+
+    def reports(address, *more):
+        done, report = run(tmp_path, address, "everyday.committed_offsets everyday.acks_0", "--junit", junit, *more)
+        return done, report, [test.get("name") for test in ElementTree.parse(junit).iterfind("*/*[failure]")]
+
+    junit, good, bad = tmp_path / "junit.xml", tmp_path / "good.json", tmp_path / "bad.json"
+    good.write_text(json.dumps(reports(klamm.bootstrap_servers)[1]), encoding="utf-16")  # as PowerShell writes it
+    with relay(klamm, apis.OFFSET_COMMIT, changed(OffsetCommitResponse, rejects, 7)) as address:
+        done, report, failed = reports(address, "--baseline", good)
+        assert (done.returncode, failed) == (1, ["committed_offsets"])
+        bad.write_text(json.dumps(report))
+        done, _, failed = reports(address, "--baseline", bad)
+        assert (done.returncode, failed) == (0, [])
+
+        (cause,) = report["causes"]
+        assert (cause["example"]["target"], cause["example"]["reference"]) == ("REBALANCE_IN_PROGRESS (27)", "no error")
+        repeated = command(*shlex.split(cause["command"])[3:])
+        assert (repeated.returncode, '"committedOffset": 5' in repeated.stdout) == (1, True)
+        assert cause["summary"] in repeated.stdout
+    done, report, _ = reports(klamm.bootstrap_servers, "--baseline", bad)
+    assert (done.returncode, report["baseline"]["fixed"]) == (0, [cause["id"]])
+
+
+def test_a_difference_that_does_not_repeat_is_listed_but_not_counted(klamm, tmp_path):
+    failures = iter([CLOSE])
+    with relay(klamm, apis.FETCH, lambda version, frame: next(failures, framed(frame))) as address:
+        done, report = run(tmp_path, address, "everyday.compacted_topic")
+    assert (done.returncode, [row["id"] for row in report["not_repeated"]]) == (0, ["Fetch/closed"])
+
+
+def test_an_api_that_never_responds_is_a_finding(klamm, tmp_path):
+    """The kit stops sending an API after three silences. That must not hide them in the second run of a case."""
+    with relay(klamm, apis.LIST_OFFSETS, lambda version, frame: b"") as address:
+        done, report = run(tmp_path, address, "everyday.acks_0")
+    assert (done.returncode, causes(report)) == (1, {"ListOffsets/no-answer": "serious"})
+
+
+def test_an_error_that_a_setting_can_cause_is_no_excuse_for_an_ordinary_request(klamm, tmp_path):
+    def rejects(response):
+        response.topics[0].partitions[0].error_code = errors.OFFSET_METADATA_TOO_LARGE
+
+    with relay(klamm, apis.OFFSET_COMMIT, changed(OffsetCommitResponse, rejects, 7)) as address:
+        _, report = run(tmp_path, address, "everyday.committed_offsets")
+    assert causes(report) == {"OffsetCommit/fails/OFFSET_METADATA_TOO_LARGE": "serious"}
+
+
+@pytest.mark.parametrize(("offset_max", "serious"), [(99, []), (3, ["Fetch/value/latestValues"])])
+def test_one_batch_at_a_time_is_legal_but_all_must_come(klamm, tmp_path, offset_max, serious):
+    def first_batch(response):
+        partition = response.responses[0].partitions[0]
+        kept = [bytes(one.view) for one in records.batches(partition.records or b"") if one.base_offset <= offset_max]
+        partition.records = b"".join(kept[:1])
+
+    with relay(klamm, apis.FETCH, changed(FetchResponse, first_batch, 11)) as address:
+        assert list(causes(run(tmp_path, address, "everyday.compacted_topic")[1])) == serious
+
+
+def test_no_topic_is_created_if_the_probe_could_not_try_deleting_one(tmp_path):
+    settings = {"delete.topic.enable": "false", "auto.create.topics.enable": "false"}
+    with Cluster(config=STRICT | settings) as cluster:
+        cluster.fault("error", times=3, api="CreateTopics", error="NOT_CONTROLLER")
+        cluster.fault("error", times=1, api="CreateTopics", error="UNKNOWN_SERVER_ERROR")
+        done, report = run(tmp_path, cluster.bootstrap_servers, "topics.create api_versions.advertised")
+        assert cluster.topics() == []
+    assert (done.returncode, causes(report)) == (1, {"CreateTopics/unusable": "serious"})
+
+
+def test_a_server_that_goes_down_still_gets_a_report(klamm, tmp_path):
+    is_down = threading.Event()
+
+    def spoil(version, frame):
+        if version == 5:
+            is_down.set()
+        return CLOSE if is_down.is_set() else framed(frame)
+
+    with relay(klamm, apis.API_VERSIONS, spoil) as address:
+        only = ("--only=api_versions.*", "--only=aiokafka", "--disposable", "--timeout=3")
+        done = command("--bootstrap", address, "--against", "recorded", *only)
+    assert (done.returncode, " 1. [serious] The server stopped responding" in done.stdout) == (1, True)
