@@ -131,10 +131,10 @@ def steps_on(target: OwnedTarget, name: str, function: CaseFunction, plan: Plan)
     except (NotServed, UnsuitableServer, Refused) as error:
         cut = str(error)
     except Exception as error:
-        if run.missing_api:
-            cut = f"{run.missing_api} is not advertised by both servers"
-        else:
+        if not run.missing_api:
             run.record_stop(error)
     finally:
         run.close()
+    if run.missing_api and not cut:
+        cut = f"{run.missing_api} is not advertised by both servers"
     return run.steps[: plan.last_step or None], cut

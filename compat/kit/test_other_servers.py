@@ -219,6 +219,12 @@ def test_without_create_topics_topics_are_auto_created(klamm, tmp_path):
     assert klamm.topics() == []
 
 
+def test_an_api_that_is_not_advertised_is_not_blamed(klamm, tmp_path):
+    with relay(klamm, apis.API_VERSIONS, without(apis.STREAMS_GROUP_HEARTBEAT, apis.DESCRIBE_GROUPS)) as address:
+        done, report = run(tmp_path, address, "streams_groups.one_member groups.one_member api_versions.advertised")
+    assert (causes(report), done.returncode) == ({}, 0)
+
+
 def test_the_guard_creates_no_topic_that_it_cannot_delete(klamm, tmp_path):
     with relay(klamm, apis.API_VERSIONS, without(apis.DELETE_TOPICS)) as address:
         done, report = run(

@@ -185,6 +185,10 @@ def _of_field(mismatch: Mismatch) -> str:
     if mismatch.field == "configResources":
         entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
         return BROKERS if isinstance(entry, dict) and entry.get("resourceType") != TOPIC else ""
+    if mismatch.field in ("memberEpoch", "generationId") and all(type(one) is int and one > 0 for one in mismatch[3:5]):
+        return OPTIONAL
+    if mismatch.is_in_assignment:
+        return OPTIONAL  # the everyday cases check that an assignment is valid
     if mismatch.field == "clientHost":
         return SETTINGS if str(mismatch.target).startswith("/") else ""
     if mismatch.field.endswith("uthorizedOperations"):

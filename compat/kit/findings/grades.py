@@ -39,7 +39,9 @@ def grade_of(case: str, step: Step, mismatch: Mismatch) -> tuple[Grade, str]:
     """Return the grade, and a sentence about the effect on clients."""
     grade = Grade.SERIOUS if is_ordinary(case, step.request) else Grade.UNUSUAL
     if mismatch.kind == Kind.ERROR:
-        return _of_error(grade, mismatch.target, mismatch.reference)
+        # The replayed batches of real clients do not begin with sequence 0, as their first batches would.
+        is_replay = case.startswith("client_batches.") and mismatch.target == errors.OUT_OF_ORDER_SEQUENCE_NUMBER
+        return _of_error(Grade.UNUSUAL if is_replay else grade, mismatch.target, mismatch.reference)
     if mismatch.kind == Kind.FAILURE:
         if not is_failure(mismatch.target):
             return Grade.COSMETIC, "Clients do not rely on Kafka's failure to respond."
@@ -65,6 +67,8 @@ def _of_error(grade: Grade, target: int, reference: int) -> tuple[Grade, str]:
         return Grade.COSMETIC, "Clients react to both in the same way."
     if reference == errors.UNKNOWN_SERVER_ERROR:
         return Grade.COSMETIC, "Kafka itself fails unexpectedly here, so clients do not rely on its response."
+    if target == errors.UNSTABLE_OFFSET_COMMIT:
+        return Grade.UNUSUAL, "A consumer waits for a transaction that does not concern its partition."
     if reference in client_use.ERRORS:
         return grade, client_use.ERRORS[reference]
     if target == errors.NONE:

@@ -240,7 +240,7 @@ class _Judge:
         findings, reasons = [], set()
         for mismatch in found:
             if reason := self._allowances and self._allowances.reason(self._case, target, mismatch):
-                if mismatch.kind in (Kind.ERROR, Kind.FAILURE, Kind.STUCK) or mismatch.field in _STATE_FIELDS:
+                if mismatch.kind in (Kind.ERROR, Kind.FAILURE, Kind.STUCK) or _is_state(mismatch):
                     self._leave_out(target, reason, has_parted=_parts_states(mismatch, Grade.UNUSUAL))
                     return
                 reasons.add(reason)
@@ -292,14 +292,17 @@ class _Judge:
         return next((self._parted[name] for name in sorted(names) if name in self._parted), "")
 
 
+def _is_state(mismatch: Mismatch) -> bool:
+    return (mismatch.field in _STATE_FIELDS or mismatch.is_in_assignment) and not mismatch.is_beside_error
+
+
 def _parts_states(mismatch: Mismatch, grade: Grade) -> bool:
     """Return whether a mismatch in the response to a write shows that the write had different effects."""
     if mismatch.kind == Kind.ERROR:
         return (
             errors.NONE in (mismatch.target, mismatch.reference) and mismatch.target != errors.DUPLICATE_SEQUENCE_NUMBER
         )
-    is_state = mismatch.field in _STATE_FIELDS and not mismatch.is_beside_error
-    return grade != Grade.COSMETIC or is_state or mismatch.kind == Kind.FAILURE
+    return grade != Grade.COSMETIC or _is_state(mismatch) or mismatch.kind == Kind.FAILURE
 
 
 def _is_independent(mismatch: Mismatch) -> bool:

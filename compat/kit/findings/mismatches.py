@@ -51,6 +51,11 @@ class Mismatch(NamedTuple):
     is_beside_error: bool = False
     """Whether both servers send the same error here, so that clients ignore the field."""
 
+    @property
+    def is_in_assignment(self) -> bool:
+        """Whether the mismatch is in an assignment that the server has computed, not a classic group's leader."""
+        return self.path.startswith(".assignment") and not isinstance(self.reference, str)
+
 
 class Variables:
     """Pairs the variables of the two servers within one case, such as `<producer 3>` and `<producer 4>`.
