@@ -330,6 +330,8 @@ class Run:
         if self.plan.prefix and api in _OF_THE_OWNER:
             raise Refused(f"{api} shows what the owner of the server has set")
         if isinstance(self.target, ExternalTarget):
+            if api.endswith("GroupHeartbeat") and errors.UNSUPPORTED_VERSION in error_codes(response):
+                raise UnsuitableServer(f"{api} is switched off: the server responds with UNSUPPORTED_VERSION")
             for code in sorted(error_codes(response) & _DENIED.keys()):
                 if (api, code) not in _NOT_DENIED:
                     raise (Refused if api in READS else UnsuitableServer)(f"{api} is denied by {_DENIED[code]}")

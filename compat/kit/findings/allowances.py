@@ -73,6 +73,7 @@ _USUAL_TRANSACTION_MS: Final = range(1_000, 60_001)
 _BROKER_RESOURCES: Final = (4, 8)
 _NOT_REQUESTED: Final = -(2**31)
 _TOPIC_SOURCE: Final = 1
+_SHARE_STATE: Final = 2
 _UNKNOWN_TOPIC: Final = "no.such.topic"
 _BROKER_ID_FIELDS: Final = ("broker_ids", "replicas", "broker_id", "replica_id")
 
@@ -91,6 +92,7 @@ class Allowances:
         served = {
             APIS[key].name: (span.start, span.stop - 1) for key, span in pair.served[""][0].items() if key in APIS
         }
+        self._has_share_groups = "ShareFetch" in served
         picks = [negotiated(client["versions"], served) for client in clients().values()]
         self._oldest_in_use = {api: min(each.get(api, 99) for each in picks) for each in picks for api in each}
 
@@ -112,6 +114,9 @@ class Allowances:
             return "it follows from a topic that the server has created in an earlier case"
         if self._has_other_brokers and any(broker_id >= 0 for broker_id in _broker_ids(request)):
             return BROKERS
+        is_for_share_state = step.api == "FindCoordinator" and getattr(request, "key_type", 0) == _SHARE_STATE
+        if step.api == "finalized features" or (is_for_share_state and not self._has_share_groups):
+            return ADVERTISED
         if mismatch.kind == Kind.ERROR:
             return self._of_error(case, step, request, mismatch)
         if step.api == "ApiVersions":
@@ -182,8 +187,10 @@ class Allowances:
 
 
 def _of_field(mismatch: Mismatch) -> str:
+    entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
+    if mismatch.field == "topics" and isinstance(entry, dict) and str(entry.get("name")).startswith("__"):
+        return INTERNALS
     if mismatch.field == "configResources":
-        entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
         return BROKERS if isinstance(entry, dict) and entry.get("resourceType") != TOPIC else ""
     if mismatch.field in ("memberEpoch", "generationId") and all(type(one) is int and one > 0 for one in mismatch[3:5]):
         return OPTIONAL

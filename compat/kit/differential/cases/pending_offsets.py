@@ -159,7 +159,8 @@ def produced(run: Run) -> None:
             send("added", producer, 0)
         send("goes on", producer, 2)
         send("a lower epoch", producer.at(-1), 4)
-        send("a higher epoch", producer.at(producer.epoch + 1), 0)
+        if not run.plan.prefix:  # Kafka 3.9 accepts this batch, and can then never end the transaction
+            send("a higher epoch", producer.at(producer.epoch + 1), 0)
         ended = end(run, "", producer, bool(version % 2), 5 if version >= 12 else 4)
         rest(run, producer.name)
         if version >= 12 and ended is not None:

@@ -14,6 +14,7 @@ from typing import Any
 from compat.kit.differential.cases import case
 from compat.kit.differential.cases.groups import MEMBER_ID_REQUIRED, coordinator, join_values, joined, sync_values
 from compat.kit.differential.run import Peer, Run, Show, Topic
+from compat.kit.guard.rules import Refused
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
@@ -117,6 +118,8 @@ def odd_subscriptions(run: Run) -> None:
 @case
 def unreadable_subscriptions(run: Run) -> None:
     """Metadata with a length that is longer than all there is, or a null where none may be."""
+    if run.plan.prefix:
+        raise Refused("on Kafka 3.9, an unreadable subscription leaves a group that cannot be deleted")
     right = subscription([run.topic().name])
     with run.client.patience(1.0):
         for version in (2, 5, 9):
