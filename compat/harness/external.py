@@ -48,7 +48,8 @@ def _as_runtime_error(bootstrap: str) -> Iterator[None]:
     except (KafkaError, PermissionError) as error:
         raise RuntimeError(f"{bootstrap}: {error}") from error
     except (OSError, ProtocolError) as error:
-        raise RuntimeError(f"no answer from {bootstrap}: {error}") from error
+        hint = "check that the server runs, that this is its Kafka port, and whether it requires --tls or --sasl"
+        raise RuntimeError(f"no answer from {bootstrap}: {error}; {hint}") from error
 
 
 class ExternalTarget(Startable):

@@ -89,7 +89,7 @@ def why_no_kafka() -> str:
     """Return the reason if real Kafka cannot be started on this machine, or else ""."""
     if _has_java() or not (why := engine_is_missing()):
         return ""
-    return f"a live Kafka needs either Java and Maven on the path, or a container ({why})"
+    return f"a live Kafka needs either Java and Maven on the path, or a container, but {why}"
 
 
 def _kafka(release: str, settings: Mapping[str, str], provider: str) -> OwnedTarget:

@@ -51,6 +51,8 @@ class TopicSetup:
         self.auto_created_partitions = 0
         """The partition count of new topics if they must be auto-created. It is 0 if CreateTopics works."""
         self.lacks_create_topics = False
+        self.has_ids = True
+        """Whether Metadata returns topic ids. Without them, clients use only API versions that name topics."""
         self.failure = ""
         """What went wrong if the server advertises CreateTopics, but does not create a plain topic."""
         self.obstacle = ""
@@ -95,7 +97,7 @@ class _Probe:
             if guard:
                 guard.allows_topics = False  # it is not known whether the server would delete them
             return setup
-        defaults = self._settings_of(name)
+        defaults, setup.has_ids = self._settings_of(name), self._has_id(name)
         if guard:
             self._delete(name)
         if not setup.auto_created_partitions:
@@ -181,6 +183,13 @@ class _Probe:
                 time.sleep(_PAUSE_S)
         self._client.close()
         return {}
+
+    def _has_id(self, name: str) -> bool:
+        with suppress(*_FAILURES):
+            row = self._client.call("Metadata", topics=[{"name": name}], allow_auto_topic_creation=False).topics[0]
+            return bool(row.error_code or any(row.topic_id))
+        self._client.close()
+        return True
 
     def _delete(self, name: str) -> None:
         try:

@@ -61,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--bootstrap", metavar="HOST:PORT", help="test a running server; the run changes only what has its prefix")
     add("--disposable", action="store_true", help=DISPOSABLE_HELP)
     add("--provider", choices=providers.PROVIDERS, default="auto", help="how to start Kafka (default: auto)")
-    add("--short", action="store_true", help="run a fixed selection of the cases and suites")
+    add("--short", action="store_true", help="run a fixed selection of the cases")
     add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
     add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
     add("--no-suites", action="store_true", help="leave the client suites out")
@@ -126,7 +126,7 @@ def _check(options: argparse.Namespace, *, is_empty: bool) -> None:
     if options.resume and not options.json:
         raise ValueError("--resume needs the --json FILE of the run that ended early")
     if is_empty and not options.random:
-        raise ValueError("no case and no suite is called so; --list names them")
+        raise ValueError(f"no case or suite matches {', '.join(options.only or ['the options'])}; --list names them")
     names = [*all_cases(), *(suite.name for suite in all_suites())] if options.skip else []
     if unknown := [pattern for pattern in options.skip or () if not any(_matches(name, [pattern]) for name in names)]:
         raise ValueError(f"--skip {unknown[0]} matches no case and no suite; --list names them")
@@ -140,7 +140,7 @@ def _check(options: argparse.Namespace, *, is_empty: bool) -> None:
         raise ValueError(f"--exchange prints one exchange, and cannot be combined with --{others[0]}")
     for path in filter(None, (options.json, options.html, options.junit)):
         if path.is_dir() or not os.access(path.parent, os.W_OK):
-            raise ValueError(f"cannot write {path}")
+            raise ValueError(f"cannot write {path}: it is a directory, or its directory is missing or read-only")
         if options.baseline and path.resolve() == options.baseline.resolve():
             raise ValueError(f"the report would overwrite the baseline {path}; write it to another file")
 
@@ -200,6 +200,10 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
     )
     if options.disposable and not wanted.has_address:
         raise ValueError("--disposable requires --bootstrap")
+    if ":" not in wanted.right and wanted.right not in (*providers.names(), RECORDED, f"kafka-{providers.NEWEST}"):
+        raise ValueError(
+            f"--against {wanted.right} is neither {', '.join(providers.names())}, {RECORDED} nor HOST:PORT"
+        )
     if left == RECORDED:
         raise ValueError(f"the recordings can only be the reference: use --against {RECORDED}")
     for address in (name for name in (wanted.left, wanted.right) if ":" in name):

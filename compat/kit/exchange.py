@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from compat.kit import pairs
 from compat.kit.case_runs import allowances_for, reference_name
@@ -15,7 +15,10 @@ from compat.kit.findings.judge import Finding, judge
 from compat.kit.findings.sentences import error_text, one_line, sentence, values_of
 from compat.kit.running import run_case, warm_up
 from compat.kit.text import printable
-from klamm.kproto.json_form import to_json
+from klamm.proxy.normalize import NormalizedNames, normal_form
+
+_TOKEN: Final = re.compile(r"kit-[0-9a-f]{12}-[0-9]-")
+_EARLIER_MAX: Final = 12
 
 
 def parse(text: str) -> tuple[str, int]:
@@ -49,15 +52,23 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
         reason = outcome.reason if isinstance(outcome, Skipped) else [*verdict.not_counted, *verdict.skipped][0]
         raise ValueError(f"step {number} of {case} is not compared: {reason}")
     findings = [finding for finding in verdict.findings if finding.target.number == number]
-    lines = _lines(case, *steps, findings, (wanted.left, reference_name(wanted.right)))
+    in_round = steps[0].note.removeprefix(steps[0].request)
+    earlier = [step for step in ran.all_steps[0][: number - 1] if step.note == step.request + in_round]
+    lines = _lines(case, *steps, earlier[-_EARLIER_MAX:], findings, (wanted.left, reference_name(wanted.right)))
     return printable("\n".join(lines)) + "\n", bool(findings)
 
 
-def _lines(case: str, target: Step, reference: Step, findings: list[Finding], names: tuple[str, str]) -> Iterator[str]:
-    yield f"{case}, step {target.number}: {target.api} v{target.version}, {target.note}"
+def _lines(
+    case: str, target: Step, reference: Step, earlier: list[Step], findings: list[Finding], names: tuple[str, str]
+) -> Iterator[str]:
+    yield f"{case}, step {target.number}: {target.api} v{target.version}, {target.request}"
+    yield "Names are shown without the run's prefix, and ids as placeholders such as <producer 1>."
+    if earlier:
+        yield "\nThe steps before it:"
+        yield from (f"  {step.number}. {step.api} v{step.version}, {step.request[:100]}" for step in earlier)
     if target.sent is not None:
-        request, version = target.sent.request, target.sent.version
-        yield f"\nRequest:\n{_as_text(to_json(request, version, request.__schema__.is_flexible(version)))}"
+        request = normal_form(target.sent.request, target.sent.version, NormalizedNames(-1, ""))
+        yield f"\nRequest:\n{_TOKEN.sub('', _as_text(request))}"
     for name, step in zip(names, (target, reference), strict=True):
         yield f"\nResponse of {name}:\n{_as_text(step.outcome)}"
         yield from (f"{path.lstrip('.')}: {one_line(words)}" for path, words in step.texts)

@@ -30,7 +30,7 @@ class Feature(NamedTuple):
 
 RECORDS: Final = Feature(
     "Produce and consume", (), "ApiVersions Metadata Produce:3 Fetch:4 ListOffsets",
-    "everyday.produce_and_consume api_versions.* produce.* fetch* list_offsets.* client_batches.* "
+    "everyday.produce_and_consume everyday.long_poll api_versions.* produce.* fetch* list_offsets.* client_batches.* "
     "waiting_fetches.* metadata.by_* metadata.everything",
 )  # fmt: skip
 IDEMPOTENCE: Final = Feature(

@@ -46,10 +46,10 @@ KINDS: Final[Mapping[str, Mapping[str, str]]] = {
 """The settings of special brokers: they look after their logs several times a second, have an authorizer, or limit the
 size of classic groups. Clients of their usual listener may do everything."""
 
-_IDS_IN_METADATA_SINCE: Final = 10
 _TOPIC_IDS_SINCE: Final = {
     apis.PRODUCE: 13, apis.FETCH: 13, apis.OFFSET_COMMIT: 10, apis.OFFSET_FETCH: 10, apis.TXN_OFFSET_COMMIT: 6,
 }  # fmt: skip
+"""The first version of each API that names topics only by their ids."""
 
 Reference = OwnedTarget | RecordedKafka
 
@@ -70,6 +70,10 @@ class Pair(NamedTuple):
         is_recorded = isinstance(self.right, RecordedKafka)
         token = f"{prefix or new_prefix()}{next(_plans) % 10}-" if external else RECORDED_TOKEN if is_recorded else ""
         (brokers, reference), (controllers, reference_controllers) = self.served[""], self.served[ON_CONTROLLER]
+        if not all(target.topics.has_ids for target in external):
+            brokers = {
+                key: range(span.start, min(span.stop, _TOPIC_IDS_SINCE.get(key, 99))) for key, span in brokers.items()
+            }
         plan = Plan(token=token, prefix=prefix, timeout_s=self.timeout_s)
         if is_recorded:
             accepted = _common(brokers, reference), _common(controllers, reference_controllers)
@@ -86,16 +90,11 @@ def _external(*targets: Reference) -> list[ExternalTarget]:
 
 
 def _common(left: Served, right: Served) -> Served:
-    """Return the versions that both servers advertise. Those that name topics by id need Metadata to return ids."""
-    common = {
+    return {
         key: range(max(versions.start, other.start), min(versions.stop, other.stop))
         for key, versions in left.items()
         if (other := right.get(key)) is not None
     }
-    if apis.METADATA in common and common[apis.METADATA].stop <= _IDS_IN_METADATA_SINCE:
-        for key in common.keys() & _TOPIC_IDS_SINCE.keys():
-            common[key] = range(common[key].start, min(common[key].stop, _TOPIC_IDS_SINCE[key]))
-    return common
 
 
 class PairSpec(NamedTuple):

@@ -219,6 +219,12 @@ def test_without_create_topics_topics_are_auto_created(klamm, tmp_path):
     assert klamm.topics() == []
 
 
+def test_a_fetch_that_does_not_wait_is_serious(tmp_path):
+    with Cluster(config=STRICT | {"klamm.fetch.max.wait.ms": 1}) as cluster:
+        _, report = run(tmp_path, cluster.bootstrap_servers, "everyday.long_poll fetch.waits_for_records")
+    assert causes(report) == {"Fetch/value/waitsForRecords": "serious"}
+
+
 def test_an_api_that_is_not_advertised_is_not_blamed(klamm, tmp_path):
     with relay(klamm, apis.API_VERSIONS, without(apis.STREAMS_GROUP_HEARTBEAT, apis.DESCRIBE_GROUPS)) as address:
         done, report = run(tmp_path, address, "streams_groups.one_member groups.one_member api_versions.advertised")

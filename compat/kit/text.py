@@ -215,7 +215,7 @@ def _text_lines(texts: Mapping[str, Any] | None, *, is_detailed: bool) -> Iterat
         yield ""
     explained = sum(row["messages"] for row in texts["explained"])
     yield f"error messages {texts['messages']}: {texts['equal']} equal, {explained} explained, " \
-          f"{texts['unexplained']} with other words"  # fmt: skip
+          f"{texts['unexplained']} worded differently"  # fmt: skip
 
 
 def by_api(report: Mapping[str, Any]) -> dict[str, dict[int, Mapping[str, Any]]]:
@@ -316,6 +316,8 @@ def _skip_lines(report: Mapping[str, Any]) -> Iterator[str]:
         if not by_reason:
             continue
         yield title
+        if any("without the prefix" in reason for reason in by_reason):
+            yield "  --disposable also sends the requests that the guard has stopped."
         for reason, parts in sorted(by_reason.items(), key=lambda item: -len(item[1]))[:_REASONS]:
             cases = ", ".join(parts) if len(parts) <= 2 else counted(len(parts), "case")
             yield from wrap(f"{reason}: {cases}", WIDTH, initial_indent="  ", subsequent_indent="    ")

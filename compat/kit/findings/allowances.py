@@ -196,6 +196,8 @@ def _of_field(mismatch: Mismatch) -> str:
         return OPTIONAL
     if mismatch.is_in_assignment:
         return OPTIONAL  # the everyday cases check that an assignment is valid
+    if mismatch.field == "recordOffsets" and not mismatch.target:
+        return SPEED  # the fetch came before the append; everyday.long_poll checks that a fetch waits
     if mismatch.field == "clientHost":
         return SETTINGS if str(mismatch.target).startswith("/") else ""
     if mismatch.field.endswith("uthorizedOperations"):

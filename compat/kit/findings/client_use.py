@@ -12,7 +12,7 @@ from compat.kit.findings import record_sets
 from klamm.kproto import errors
 
 _ADDRESS: Final = "Clients connect to the broker that this field names."
-_ENTRY: Final = "Clients wait for a result for everything that they have asked about."
+_ENTRY: Final = "Clients match the entries of a response with those of their request."
 _SKIPPED: Final = "A consumer never gets these records."
 _CHANGED: Final = "The application gets another record than the one that was produced."
 _ISOLATION: Final = "A read_committed consumer uses it to tell aborted records and markers from committed records."
@@ -40,7 +40,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "lastStableOffset": "A read_committed consumer computes its lag from it.",
         **dict.fromkeys(("abortedTransactions", "producerId", "firstOffset"), _ISOLATION),
         "preferredReadReplica": "A consumer sends its next fetch to the broker that this field names.",
-        "recordOffsets": "A consumer whose fetch does not wait for records polls in a tight loop, or gets them late.",
+        "recordOffsets": _SKIPPED,
+        "waitsForRecords": "An idle consumer sends thousands of requests a second.",
         "latestValues": "An application that restores its state from a compacted topic gets wrong values.",
         "consumedValues": "Records are lost, repeated or reordered.",
         "committedValues": "A read_committed consumer gets exactly these records.",
@@ -105,7 +106,7 @@ ERRORS: Final[Mapping[int, str]] = {
     errors.TOPIC_ALREADY_EXISTS: "Applications that create their topics at startup rely on this error.",
     errors.OUT_OF_ORDER_SEQUENCE_NUMBER: "A producer needs this error to keep its batches in order.",
     errors.UNSTABLE_OFFSET_COMMIT: "A consumer needs this error to wait for offsets that are still in a transaction.",
-    errors.UNSUPPORTED_VERSION: "A newer client needs this error to fall back to an older version.",
+    errors.UNSUPPORTED_VERSION: "A client needs this error to learn that it must do without a newer feature.",
     **dict.fromkeys(
         (errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH),
         "A member needs this error to give up its partitions and rejoin.",

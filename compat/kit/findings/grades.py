@@ -23,9 +23,9 @@ class Grade(StrEnum):
 
 
 MEANINGS: Final = {
-    Grade.SERIOUS: "loses data or breaks ordinary clients",
+    Grade.SERIOUS: "data is lost, or ordinary clients break",
     Grade.UNUSUAL: "wrong only for unusual or invalid requests",
-    Grade.COSMETIC: "makes no difference to clients",
+    Grade.COSMETIC: "no difference to clients",
 }
 _IGNORED: Final = "Clients do not act on this."
 

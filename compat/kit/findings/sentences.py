@@ -35,6 +35,7 @@ _RECORDS: Final = {
 }
 _FIELDS: Final = {
     "committedValues": "A read_committed consumer sees other records than on Kafka.",
+    "waitsForRecords": "Fetch responds at once if there are no records, instead of waiting for maxWaitMs.",
     "consumedValues": "A consumer that reads a partition to its end gets other records than on Kafka.",
     "latestValues": "The latest values in a compacted topic differ from those on Kafka.",
     "idOfTheCreatedTopic": "Metadata returns another id for a topic than CreateTopics.",
@@ -80,10 +81,10 @@ def _sentence(finding: Finding, api_count: int) -> str:
         return f"When {api} fails, it fills other fields than Kafka, such as {field}."
     return {
         Kind.NULL: f"{api} has {shown(target)} in {field} where Kafka has {shown(reference)}.",
-        Kind.MISSING: f"{api} leaves out an entry of {field} that Kafka returns.",
-        Kind.EXTRA: f"{api} returns an entry of {field} that Kafka does not.",
+        Kind.MISSING: f"The list {field} in {api} lacks an entry that Kafka has.",
+        Kind.EXTRA: f"The list {field} in {api} has an entry that Kafka lacks.",
         Kind.ORDER: f"{api} returns {field or 'its result'} in a different order than Kafka.",
-    }.get(kind, f"{api} returns another {f'value in {field}' if field else 'result'} than Kafka.")
+    }.get(kind, f"{api} returns a different {f'value for {field}' if field else 'result'} than Kafka.")
 
 
 def values_of(finding: Finding) -> tuple[str, str]:
@@ -93,7 +94,9 @@ def values_of(finding: Finding) -> tuple[str, str]:
         return error_text(target), error_text(reference)
     if kind == Kind.FAILURE:
         detail = f" ({_cut(finding.target.detail)})" if finding.target.detail else ""
-        return _outcome(target) + detail, _outcome(reference)
+        return _outcome(target) + detail, "no response to acks=0" if target == RESPONSE_TO_ACKS_0 else _outcome(
+            reference
+        )
     if kind in (Kind.RECORDS, Kind.STUCK):
         return _cut(target), _cut(reference)
     return shown(target), shown(reference)

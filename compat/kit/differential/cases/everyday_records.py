@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from compat.kit.differential.cases.application import (
     EARLIEST,
     LATEST,
@@ -42,6 +44,23 @@ def produce_and_consume(app: App) -> None:
     app.list_offset("the offset for a time between batches", topic, TIMESTAMP + 5)
     app.list_offset("the offset for a time within a batch", topic, TIMESTAMP + 1)
     app.list_offset("the offset for a time after all records", topic, TIMESTAMP + 100)
+
+
+@everyday()
+def long_poll(app: App) -> None:
+    """A fetch that finds no records waits for them. Only a lower bound is checked, so load does not matter."""
+    topic = app.run.topic()
+    wanted = [
+        {"topic": topic.name, "topic_id": topic.topic_id, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}
+    ]
+    began = time.monotonic()
+    for _ in range(3):
+        answer = app.quiet(FetchRequest, replica_id=-1, max_wait_ms=300, min_bytes=1, topics=wanted)
+    outcome = {
+        "errorCode": answer.responses[0].partitions[0].error_code,
+        "waitsForRecords": time.monotonic() - began > 0.15,
+    }
+    app.run.record("Fetch", app.versions[FetchRequest], "an empty partition, with a wait of 300 ms", outcome)
 
 
 @everyday(ProduceRequest)
