@@ -42,7 +42,7 @@ class Suite:
     """The tests of a client.
 
     `run(target)` uses `target.bootstrap` and must not stop the broker. `allow_list` names the tests that klamm must
-    pass (`read_list`), or is None if it must pass all. `is_short` suites take seconds, and `--short` includes them.
+    pass (`read_list`), or is None if it must pass all.
     """
 
     name: str
@@ -53,7 +53,6 @@ class Suite:
     """Programs that must be on the path."""
     packages: Sequence[str] = ()
     """Python packages that must be installed."""
-    is_short: bool = False
     run_confined: Callable[[Target], Result] | None = None
     """Runs those of its tests that use only names of `scenario.free_name`: no others run on a guarded server."""
 

@@ -24,6 +24,7 @@ from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.causes import Causes
 from compat.kit.findings.grades import Grade, rank
 from compat.kit.findings.judge import Finding, Verdict, judge
+from compat.kit.findings.mismatches import Kind, Mismatch
 from compat.kit.matrix import Matrix
 from compat.kit.random_search import search
 from compat.kit.running import CaseResult, run_case, warm_up
@@ -143,7 +144,7 @@ class CaseRuns:
                 second = run_case(pair, name, case, second_plan)
                 if is_there := _is_there(pair):
                     ran, verdict = self._confirmed((ran, second), allowances)
-            self._add(ran, verdict, is_strict=allowances is None)
+            self._add(ran, verdict, allowances)
             if allowances and any(finding.cause == _CREATES_UNKNOWN_TOPICS for finding in verdict.findings):
                 allowances.has_created_unknown_topics = True
             if not is_there:
@@ -168,15 +169,18 @@ class CaseRuns:
         ran = runs[0] if has_more or len(second.keys() - first.keys()) > len(first.keys() - second.keys()) else runs[1]
         return ran, judge(ran, allowances, is_repeated=is_repeated)
 
-    def _add(self, ran: CaseResult, verdict: Verdict, *, is_strict: bool) -> None:
+    def _add(self, ran: CaseResult, verdict: Verdict, allowances: Allowances | None) -> None:
         targets, references = [pair[0] for pair in verdict.steps], [pair[1] for pair in verdict.steps]
-        differences = compare(ran.name, targets, references) if is_strict else _differences(verdict)
+        differences = compare(ran.name, targets, references) if allowances is None else _differences(verdict)
         more: dict[str, Any] = {"not_counted": dict(verdict.not_counted), "causes": _by_cause(verdict.findings)}
         if verdict.not_counted or verdict.skipped or verdict.findings or ran.cut:
             more["compared_steps"] = _ranges(step.number for step in references)
         self._card.add(ran.name, targets, differences, ran.cut, verdict.skipped, more)
         reworded = self._card.texts.add(ran.name, targets, references)
-        self._causes.add_wording([one._replace(step=targets[one.step].number) for one in reworded])
+        for one in reworded:
+            mismatch = Mismatch(Kind.VALUE, one.path, "errorMessage", one.left, one.right)
+            if not (allowances and allowances.reason(ran.name, targets[one.step], mismatch)):
+                self._causes.add_wording(one._replace(step=targets[one.step].number))
         self._errors.add(references)
         self._causes.add(verdict.findings)
         self._matrix.add(ran.name, verdict)

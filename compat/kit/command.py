@@ -172,7 +172,7 @@ def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[
         return {name: case for name, case in cases.items() if named(name)}, [s for s in suites if named(s.name)]
     if options.short:
         short = {name: case for name, case in cases.items() if any(fnmatchcase(name, one) for one in SHORT)}
-        return short, [suite for suite in suites if suite.is_short]
+        return short, []
     return cases, suites
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from compat.harness.external import ExternalTarget
@@ -69,10 +69,10 @@ class Causes:
             command = f"{self._rerun} --exchange api_versions.advertised:1"
             self._of_the_server.append(_row("CreateTopics/missing", Grade.UNUSUAL, summary, effect, example, command))
 
-    def add_wording(self, differences: Sequence[Difference]) -> None:
+    def add_wording(self, difference: Difference) -> None:
         """Add one cause for all error messages that are worded differently. No response counts as different for it."""
-        if differences and all(row["id"] != _WORDING for row in self._of_the_server):
-            case, number, api, version, note, path, ours, theirs = differences[0]
+        if all(row["id"] != _WORDING for row in self._of_the_server):
+            case, number, api, version, note, path, ours, theirs = difference
             example = {"case": case, "step": number, "api": api, "version": version, "request": note}
             example |= {"path": path.lstrip("."), "target": shown(ours), "reference": shown(theirs)}
             summary = f"Some error messages are worded differently than on {self._reference}."
