@@ -177,7 +177,7 @@ class CaseRuns:
             more["compared_steps"] = _ranges(step.number for step in references)
         self._card.add(ran.name, targets, differences, ran.cut, verdict.skipped, more)
         reworded = self._card.texts.add(ran.name, targets, references)
-        for one in reworded:
+        for one in () if verdict.not_counted else reworded:  # after a step that does not count, states can differ
             mismatch = Mismatch(Kind.VALUE, one.path, "errorMessage", one.left, one.right)
             if not (allowances and allowances.reason(ran.name, targets[one.step], mismatch)):
                 self._causes.add_wording(one._replace(step=targets[one.step].number))

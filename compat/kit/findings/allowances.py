@@ -53,7 +53,6 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
 _STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
     "fetch_kinds.sessions_whose_topic_is_replaced": ("made anew.*|closed", BROKERS),  # it may get another leader
     "streams_groups.refused_topics": (".*", BROKERS),  # it asks for more replicas than one broker can hold
-    "groups.rejected_requests_to_new_groups": ("no protocols", SPEED),
 }
 """Like `_STEPS`, for a server with several brokers."""
 _WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
@@ -112,6 +111,8 @@ class Allowances:
             return SPEED  # a new group is listed only once its first record has been replicated
         if self.has_created_unknown_topics and _UNKNOWN_TOPIC in _values(request, "name", "topic", "resource_name"):
             return "it follows from a topic that the server has created in an earlier case"
+        if case == "groups.rejected_requests_to_new_groups" and step.api == "ListGroups":
+            return INTERNALS  # Kafka lists the group of a rejected join only after another write to its partition
         if self._has_other_brokers and any(broker_id >= 0 for broker_id in _broker_ids(request)):
             return BROKERS
         is_for_share_state = step.api == "FindCoordinator" and getattr(request, "key_type", 0) == _SHARE_STATE
