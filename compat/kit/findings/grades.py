@@ -91,6 +91,8 @@ def _use_of(step: Step, mismatch: Mismatch) -> str | None:
     uses = client_use.FIELDS[api]
     if api == "Fetch" and field in client_use.ONLY_READ_COMMITTED:
         return uses[field] if step.sent and getattr(step.sent.request, "isolation_level", 0) == 1 else None
+    if api == "InitProducerId" and step.sent and getattr(step.sent.request, "transactional_id", None):
+        return None  # a transactional producer accepts a new id; later steps show whether the old one is fenced
     if api == "OffsetFetch" and mismatch.kind in (Kind.MISSING, Kind.EXTRA):
         entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
         if all(row.get("committedOffset") == -1 for row in entry.get("partitions", [entry])):
