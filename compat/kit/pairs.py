@@ -36,6 +36,7 @@ _UPKEEP: Final[Mapping[str, str]] = {
     "log.initial.task.delay.ms": "100",
     "log.retention.check.interval.ms": "200",
     "log.retention.ms": "-1",
+    "log.cleaner.backoff.ms": "86400000",  # compaction must not change the files of a case that is about retention
     "producer.id.expiration.check.interval.ms": "200",
 }
 KINDS: Final[Mapping[str, Mapping[str, str]]] = {
