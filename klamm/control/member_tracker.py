@@ -94,10 +94,9 @@ class MemberConnections:
         """Record the outcome of a request of one of the `MEMBERSHIP_APIS`, or of a failed OffsetCommit."""
         if has_failed:
             self.fence_if_expelled(connection, request)
-        elif api_key == apis.HEARTBEAT:
-            # A coordinator that is loading accepts any heartbeat, so this does not show that the member has rejoined.
+        elif api_key == apis.HEARTBEAT and (request.group_id, request.member_id) in self._expelled:
+            # A coordinator that is loading accepts any heartbeat. A classic member that has rejoined has a new id.
             self.fence_if_expelled(connection, request)
-            self._groups.setdefault(connection, {}).setdefault(request.group_id, False)
         elif api_key != apis.LEAVE_GROUP and getattr(request, "member_epoch", 0) >= 0:
             self._groups.setdefault(connection, {})[request.group_id] = False
         elif not self.is_fenced(connection, request.group_id):

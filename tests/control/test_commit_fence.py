@@ -119,3 +119,6 @@ def test_a_heartbeat_that_a_loading_coordinator_accepts_does_not_lift_the_fence(
     current = Connection() if has_reconnected else old
     connections.note(current, apis.HEARTBEAT, heartbeat, has_failed=False)
     assert connections.is_fenced(current, "g")
+    # franz-go rejoins on another connection, so only its next heartbeat shows that.
+    connections.note(current, apis.HEARTBEAT, HeartbeatRequest(group_id="g", member_id="new"), has_failed=False)
+    assert not connections.is_fenced(current, "g")
