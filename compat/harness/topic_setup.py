@@ -114,8 +114,8 @@ class _Probe:
 
     def _create(self, configs: Mapping[str, str]) -> tuple[str, int | None, str | None]:
         """Create a topic. Return its name, the error code or None if there was no valid response, and the message."""
+        row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
         for attempts_left in reversed(range(_ATTEMPTS)):
-            row: dict[str, Any] = {"name": self._new_name(), **self._setup.fields(1, configs)}
             try:
                 created = self._client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
             except _FAILURES as error:
@@ -127,6 +127,8 @@ class _Probe:
                         "a response without the topic" if isinstance(error, IndexError) else str(error),
                     )
                 continue
+            if created.error_code == errors.TOPIC_ALREADY_EXISTS and attempts_left < _ATTEMPTS - 1:
+                return row["name"], errors.NONE, None  # an earlier attempt has created it
             if not (created.error_code and errors.info(created.error_code).retriable):
                 break
             time.sleep(_PAUSE_S)

@@ -7,7 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from compat.kit.differential.step import ON_CONTROLLER
+from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
+from klamm.kproto.apis import APIS
 from klamm.system.text_files import decode_text
 
 Report = Mapping[str, Any]
@@ -50,13 +53,15 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     for suite in (suite for suite in now["suites"] if suite["suite"] in ran):
         tests = [test for test in suite["lost"] if (suite["suite"], test) not in lost]
         worse += [_change(f"suite {suite['suite']}", "", f"the test {test} fails") for test in tests]
-    known = {cause["id"] for cause in before["causes"]}
-    of_the_server = (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known)
-    worse += [_change("the server", cause["id"], f"a new {cause['grade']} difference") for cause in of_the_server]
     were = {
         cause for old, new in shared if _response_count(new) >= _response_count(old) for cause in old.get("causes", ())
     }
     remain = {cause for row in now["by_case"] for cause in row.get("causes", ())}
+    known = {cause["id"] for cause in before["causes"]}
+    if were - remain or now.get("texts", {}).get("messages") != before.get("texts", {}).get("messages"):
+        known.add(WORDING)  # a fix has added messages, or has uncovered them
+    of_the_server = (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known)
+    worse += [_change("the server", cause["id"], f"a new {cause['grade']} difference") for cause in of_the_server]
     return {"worse": worse, "fixed": sorted(were - remain)}
 
 
@@ -111,13 +116,18 @@ def _was_out_of_sight(old: Report, before: Report | None, now: Report, advertise
     """
     before = before or {"steps": [], "versions": []}
     added = {(api, version) for api, version, _ in now["versions"]} - {(row[0], row[1]) for row in before["versions"]}
-    ranges = {**advertised, "frame": (0, 0)}  # raw frames need no API
-    if added and not any(low <= version <= high for api, version in added for low, high in [ranges.get(api, (0, -1))]):
+    if added and all(_is_newly_advertised(api, version, advertised) for api, version in added):
         return True
     if "compared_steps" not in old:
         return _response_count(old) == 0
     steps = _numbers(now["steps"]) - _numbers(before["steps"])
     return bool(steps) and 0 not in steps and steps.isdisjoint(_numbers(old["compared_steps"]))
+
+
+def _is_newly_advertised(api: str, version: int, advertised: Mapping[str, Sequence[int]]) -> bool:
+    """Some steps are named after something else than an API, such as "frame". Those are never new."""
+    low, high = advertised.get(api, (0, -1))
+    return any(known.name == api.removesuffix(ON_CONTROLLER) for known in APIS.values()) and not low <= version <= high
 
 
 def _lost_versions(before: Report, now: Report) -> Iterator[dict[str, str]]:

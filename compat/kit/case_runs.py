@@ -30,7 +30,6 @@ from compat.kit.random_search import search
 from compat.kit.running import CaseResult, run_case, warm_up
 from klamm.kproto.release import KAFKA_VERSION
 
-_CREATES_UNKNOWN_TOPICS: Final = "Metadata/accepts/UNKNOWN_TOPIC_OR_PARTITION"
 _NEWER_GROUPS: Final = (
     "everyday.consumer_group",
     "everyday.share_group",
@@ -145,8 +144,8 @@ class CaseRuns:
                 if is_there := _is_there(pair):
                     ran, verdict = self._confirmed((ran, second), allowances)
             self._add(ran, verdict, allowances)
-            if allowances and any(finding.cause == _CREATES_UNKNOWN_TOPICS for finding in verdict.findings):
-                allowances.has_created_unknown_topics = True
+            if allowances:
+                allowances.causes |= {finding.cause for finding in verdict.findings}
             if not is_there:
                 self._broken[name] = f"{pair.left.name} was gone after this case; the rest was not asked"
                 self._causes.add_outage(name)
@@ -161,12 +160,14 @@ class CaseRuns:
         first, second = ({one.cause: one for one in judge(ran, allowances).findings} for ran in runs)
 
         def is_repeated(one: Finding) -> bool:
-            return one.is_beyond_timing or self._causes.has(one.cause) or one.cause in first.keys() & second.keys()
+            is_known = self._causes.has(one.cause, one.grade)
+            return one.is_beyond_timing or is_known or one.cause in first.keys() & second.keys()
 
-        once = [one for _, one in sorted((first | second).items()) if not is_repeated(one)]
-        self._not_repeated += map(self._causes.describe, once)
-        has_more = any(one.is_beyond_timing and cause not in second for cause, one in first.items())
-        ran = runs[0] if has_more or len(second.keys() - first.keys()) > len(first.keys() - second.keys()) else runs[1]
+        # Judge the run with more findings that no delay can explain, or else the one with fewer findings.
+        scores = [(sum(one.is_beyond_timing for one in found.values()), -len(found)) for found in (first, second)]
+        ran, judged = (runs[0], first) if scores[0] > scores[1] else (runs[1], second)
+        once = (one for cause, one in sorted((first | second).items()) if cause not in judged or not is_repeated(one))
+        self._not_repeated += [self._causes.describe(one) for one in once if not self._causes.has(one.cause, one.grade)]
         return ran, judge(ran, allowances, is_repeated=is_repeated)
 
     def _add(self, ran: CaseResult, verdict: Verdict, allowances: Allowances | None) -> None:

@@ -49,7 +49,11 @@ def repeat(wanted: pairs.PairSpec, case: str, number: int, is_short: bool) -> tu
         if len(taken) < number:
             raise ValueError(f"{case} ended after step {len(taken)}" + (f": {ran.cut}" if ran.cut else ""))
         outcome = taken[number - 1].outcome
-        reason = outcome.reason if isinstance(outcome, Skipped) else [*verdict.not_counted, *verdict.skipped][0]
+        reason = (
+            outcome.reason
+            if isinstance(outcome, Skipped)
+            else [*verdict.not_counted, *verdict.skipped, ran.cut or "the reference has no such step"][0]
+        )
         raise ValueError(f"step {number} of {case} is not compared: {reason}")
     findings = [finding for finding in verdict.findings if finding.target.number == number]
     in_round = steps[0].note.removeprefix(steps[0].request)

@@ -65,6 +65,9 @@ def _failures(report: Mapping[str, Any]) -> dict[str, list[str]]:
                 described(cause) for cause in sorted(row.get("causes", ()), key=lambda one: causes[one][0])
             )
             failures[row["case"]] = list(texts) or row.get("differences", ["responses differ"])
+    for cause in report.get("causes", ()):
+        if cause["grade"] == "serious" and not cause["cases"]:
+            failures.setdefault("the server", []).append(described(cause["id"]))
     for name, why in report["broken"].items():
         failures.setdefault(name, []).append(why)
     for suite in (suite for suite in report["suites"] if suite["lost"]):

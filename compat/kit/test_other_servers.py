@@ -220,7 +220,7 @@ def test_without_create_topics_topics_are_auto_created(klamm, tmp_path):
 
 
 def test_a_fetch_that_does_not_wait_is_serious(tmp_path):
-    with Cluster(config=STRICT | {"klamm.fetch.max.wait.ms": 1}) as cluster:
+    with Cluster(config=STRICT | {"klamm.fetch.max.wait.ms": 1}, process=True) as cluster:
         _, report = run(tmp_path, cluster.bootstrap_servers, "everyday.long_poll fetch.waits_for_records")
     assert causes(report) == {"Fetch/value/waitsForRecords": "serious"}
 

@@ -61,7 +61,7 @@ TRANSIENT = frozenset({
 _WITH_NAMES_IN_BYTES = ("JoinGroup", "SyncGroup", "DescribeGroups")
 """APIs whose responses have subscriptions or assignments, which contain topic names."""
 _BASE64 = re.compile(r'(?<=")(?:[A-Za-z0-9+/]{4}){6,}(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?(?=")')
-_OF_THE_TOPIC = 1
+TOPIC_SOURCE = 1
 """The source of a setting that was set on the topic itself."""
 _SILENCES_MAX = 3
 _FAILED_WAITS_MAX = 2
@@ -436,7 +436,7 @@ class Run:
         resource = {"resource_type": TOPIC, "resource_name": name, "configuration_keys": list(settings)}
         with suppress(NotServed, Refused, OSError, InvalidResponse, IndexError):
             for row in self.quiet(DescribeConfigsRequest, 1, resources=[resource]).results[0].configs:
-                if row.config_source != _OF_THE_TOPIC and row.value != settings.get(row.name, row.value):
+                if row.config_source != TOPIC_SOURCE and row.value != settings.get(row.name, row.value):
                     return f"{row.name} is {row.value} instead of {settings[row.name]}"
         return ""
 

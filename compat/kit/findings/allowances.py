@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from compat.harness.external import ExternalTarget
 from compat.kit.client_versions import clients, negotiated
-from compat.kit.differential.run import TRANSIENT
+from compat.kit.differential.run import TOPIC_SOURCE, TRANSIENT
 from compat.kit.differential.step import Step
 from compat.kit.findings.mismatches import Kind, Mismatch
 from compat.kit.findings.ordinary import is_ordinary
@@ -71,7 +71,8 @@ _USUAL_SESSION_MS: Final = range(10_000, 60_001)
 _USUAL_TRANSACTION_MS: Final = range(1_000, 60_001)
 _BROKER_RESOURCES: Final = (4, 8)
 _NOT_REQUESTED: Final = -(2**31)
-_TOPIC_SOURCE: Final = 1
+_DOES_NOT_WAIT: Final = "Fetch/value/waitsForRecords"
+_CREATES_UNKNOWN_TOPICS: Final = "Metadata/accepts/UNKNOWN_TOPIC_OR_PARTITION"
 _SHARE_STATE: Final = 2
 _UNKNOWN_TOPIC: Final = "no.such.topic"
 _BROKER_ID_FIELDS: Final = ("broker_ids", "replicas", "broker_id", "replica_id")
@@ -82,8 +83,8 @@ class Allowances:
 
     def __init__(self, pair: Pair) -> None:
         external = [target for target in (pair.left, pair.right) if isinstance(target, ExternalTarget)]
-        self.has_created_unknown_topics = False
-        """Whether a Metadata request has created a topic that all cases expect not to exist."""
+        self.causes: set[str] = set()
+        """The ids of the causes that earlier cases have found. Two of them explain differences in later cases."""
         self._pinned = {name for target in external for name in target.topics.pinned}
         self._has_other_brokers = any(target.server.brokers.keys() != {1} for target in external)
         self._is_cluster = any(len(target.server.brokers) > 1 for target in external)
@@ -109,7 +110,11 @@ class Allowances:
             return reason
         if self._is_cluster and step.api == "DescribeGroups" and _is_unknown_group(mismatch.entries[0]):
             return SPEED  # a new group is listed only once its first record has been replicated
-        if self.has_created_unknown_topics and _UNKNOWN_TOPIC in _values(request, "name", "topic", "resource_name"):
+        if _DOES_NOT_WAIT in self.causes and mismatch.field == "recordOffsets":
+            return SPEED  # whether the fetch comes before the append
+        if _CREATES_UNKNOWN_TOPICS in self.causes and _UNKNOWN_TOPIC in _values(
+            request, "name", "topic", "resource_name"
+        ):
             return "it follows from a topic that the server has created in an earlier case"
         if case == "groups.rejected_requests_to_new_groups" and step.api == "ListGroups":
             return INTERNALS  # Kafka lists the group of a rejected join only after another write to its partition
@@ -163,11 +168,11 @@ class Allowances:
             return ""
         if mismatch.kind in (Kind.MISSING, Kind.EXTRA) and mismatch.field == "configs":
             entry = mismatch.reference if mismatch.kind == Kind.MISSING else mismatch.target
-            return "" if entry.get("configSource") == _TOPIC_SOURCE and mismatch.kind == Kind.MISSING else SETTINGS
+            return "" if entry.get("configSource") == TOPIC_SOURCE and mismatch.kind == Kind.MISSING else SETTINGS
         if ".synonyms" in mismatch.path:
             return SETTINGS
         if mismatch.field in ("value", "configSource", "isSensitive"):
-            ours, theirs = (entry.get("configSource") == _TOPIC_SOURCE for entry in mismatch.entries)
+            ours, theirs = (entry.get("configSource") == TOPIC_SOURCE for entry in mismatch.entries)
             return "" if theirs or (ours and mismatch.entries[0].get("name") not in self._pinned) else SETTINGS
         return ""
 
@@ -197,8 +202,6 @@ def _of_field(mismatch: Mismatch) -> str:
         return OPTIONAL
     if mismatch.is_in_assignment:
         return OPTIONAL  # the everyday cases check that an assignment is valid
-    if mismatch.field == "recordOffsets" and not mismatch.target:
-        return SPEED  # the fetch came before the append; everyday.long_poll checks that a fetch waits
     if mismatch.field == "clientHost":
         return SETTINGS if str(mismatch.target).startswith("/") else ""
     if mismatch.field.endswith("uthorizedOperations"):

@@ -16,7 +16,7 @@ from compat.kit.findings.mismatches import Kind
 from compat.kit.findings.sentences import one_line, sentence, shown, values_of
 from klamm.kproto import errors
 
-_WORDING: Final = "field/wording"
+WORDING: Final = "field/wording"
 OUTAGE: Final = "server/gone"
 _OTHER_REQUESTS_MAX: Final = 4
 _ABOUT_DATA: Final = (
@@ -71,14 +71,14 @@ class Causes:
 
     def add_wording(self, difference: Difference) -> None:
         """Add one cause for all error messages that are worded differently. No response counts as different for it."""
-        if all(row["id"] != _WORDING for row in self._of_the_server):
+        if all(row["id"] != WORDING for row in self._of_the_server):
             case, number, api, version, note, path, ours, theirs = difference
             example = {"case": case, "step": number, "api": api, "version": version, "request": note}
             example |= {"path": path.lstrip("."), "target": shown(ours), "reference": shown(theirs)}
             summary = f"Some error messages are worded differently than on {self._reference}."
             command = f"{self._rerun} --exchange {shlex.quote(f'{case}:{number}')}"
             effect = "Clients only display them. The JSON report lists them under texts."
-            self._of_the_server.append(_row(_WORDING, Grade.COSMETIC, summary, effect, example, command))
+            self._of_the_server.append(_row(WORDING, Grade.COSMETIC, summary, effect, example, command))
 
     def add_outage(self, case: str) -> None:
         summary = f"The server stopped responding during the case {case}."

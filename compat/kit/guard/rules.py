@@ -75,7 +75,7 @@ class Guard:
         """The run is ending: all requests are refused, so that none creates something during the cleanup."""
         self.has_written = False
         self.allows_topics = True
-        """False if the server cannot delete topics. Requests that could create one are then refused."""
+        """False unless the server is known to delete topics. Requests that could create one are then refused."""
         self.group_configs: set[tuple[str, str]] = set()
         """(group, key). Not every server can list the groups that have settings."""
         self.share_states: set[tuple[str, bytes, int]] = set()
@@ -118,7 +118,7 @@ class Guard:
         if not all(map(self.owns, names)):
             raise Refused(f"names {kind} without the prefix of the run")
         if names and kind == "a topic" and not self.allows_topics:
-            raise Refused("could create a topic, which the server cannot delete")
+            raise Refused("could create a topic, which the kit may be unable to delete")
 
     def _topics(self, rows: Iterable[Any]) -> None:
         for row in rows:

@@ -48,18 +48,17 @@ def produce_and_consume(app: App) -> None:
 
 @everyday()
 def long_poll(app: App) -> None:
-    """A fetch that finds no records waits for them. Only a lower bound is checked, so load does not matter."""
+    """A fetch that finds no records waits for them. Load can only lengthen a wait, so it causes no finding."""
     topic = app.run.topic()
     wanted = [
         {"topic": topic.name, "topic_id": topic.topic_id, "partitions": [{"partition": 0, "partition_max_bytes": 1000}]}
     ]
-    began = time.monotonic()
+    seconds = []
     for _ in range(3):
+        began = time.monotonic()
         answer = app.quiet(FetchRequest, replica_id=-1, max_wait_ms=300, min_bytes=1, topics=wanted)
-    outcome = {
-        "errorCode": answer.responses[0].partitions[0].error_code,
-        "waitsForRecords": time.monotonic() - began > 0.15,
-    }
+        seconds.append(time.monotonic() - began)
+    outcome = {"errorCode": answer.responses[0].partitions[0].error_code, "waitsForRecords": min(seconds) > 0.08}
     app.run.record("Fetch", app.versions[FetchRequest], "an empty partition, with a wait of 300 ms", outcome)
 
 
