@@ -319,7 +319,7 @@ def _lines(data: Data) -> Iterator[str]:
     yield _METHOD.format(rows=len(data["rows"]))
     yield from list(_table(["part", "date", "commit", "machine", "rounds"], _parts(data)))[:-1]
     yield _COMMANDS
-    yield from steps_page.lines(json.loads((DOCS / "benchmarks-steps.json").read_text(encoding="utf-8")))
+    yield steps_page.SECTION
 
 
 def files(data: Data) -> dict[str, str]:

@@ -1,7 +1,6 @@
 """Measures the steps of a typical test on klamm and on Kafka, with the default timing settings of seven clients.
 
-python -m compat.bench.steps --json docs/internals/benchmarks-steps.json    # ten minutes
-python -m compat.bench.page
+python -m compat.bench.steps    # ten minutes
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ import argparse
 import json
 import logging
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from compat.bench import step_members
 from compat.bench.step_members import Join
-from compat.bench.steps_page import LIMITED
+from compat.bench.steps_page import LIMITED, lines
 from compat.clients import scenario
 from compat.clients.client_libraries import LIBRARIES
 from compat.clients.scenario import Client, Record, free_name
@@ -191,8 +191,9 @@ def main() -> None:
             print(json.dumps(row), flush=True)
             rows.append(json.dumps(row))
             loads.append(os.getloadavg()[0])
+    head = {"date": time.strftime("%Y-%m-%d"), "cores": os.cpu_count(), "load": round(sum(loads) / len(loads), 1)}
+    print(*lines({**head, "rows": [json.loads(row) for row in rows]}), sep="\n", file=sys.stderr)
     if options.json:
-        head = {"date": time.strftime("%Y-%m-%d"), "cores": os.cpu_count(), "load": round(sum(loads) / len(loads), 1)}
         options.json.write_text(json.dumps(head)[:-1] + ', "rows": [\n' + ",\n".join(rows) + "\n]}\n")
 
 

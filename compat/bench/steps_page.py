@@ -1,4 +1,4 @@
-"""The section of docs/internals/benchmarks.md about the steps of a test, from the results of `steps.py`."""
+"""The table that `steps.py` prints, and the section of docs/internals/benchmarks.md that describes its method."""
 
 from __future__ import annotations
 
@@ -8,7 +8,13 @@ from typing import Any, Final
 
 LIMITED: Final = "klamm with a fetch limit"
 _NAMES: Final = {"confluent_kafka": "librdkafka", "java": "Java"}
-_METHOD: Final = """\
+SECTION: Final = """\
+## Typical test steps
+
+This benchmark measures how long the typical steps of a test take with seven clients, on klamm with its
+[test profile](../reference/test-profile.md) and on Kafka. The steps include the first record that a new group receives,
+a second member's first read, and closing a consumer. The command prints a table; no results are published here.
+
 Each server is a single broker without an initial rebalance delay, and the clients use their libraries' default
 intervals and timeouts. Topics have two partitions, and each partition gets a record every 20 ms. The second member
 joins after the group has been stable for 1 s. "Member leaves" measures the time until the remaining member reads both
@@ -18,7 +24,7 @@ Scenarios whose steps take less than 2 s run three times, and the best time coun
 A new Java member needs a lot of CPU time, so its results depend on how busy the machine is.
 
 ```bash
-python -m compat.bench.steps --json docs/internals/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
+python -m compat.bench.steps   # ten minutes; needs Java 17, Maven, Go and Node
 ```
 """
 
@@ -55,15 +61,13 @@ def _span(times: list[float]) -> str:
 def lines(run: Mapping[str, Any]) -> Iterator[str]:
     rows = [row for row in run["rows"] if "klamm" in row and "kafka" in row]
     short = [row for row in rows if can_be_shortened(row)]
-    yield "## Typical test steps\n"
     introduction = (
         f"The table shows how many seconds the typical steps of a test take. A broker can influence {len(short)} of "
         f"these measurements. Together they take {sum(map(_klamm, short)):.1f} s with klamm's "
-        f"[test profile](../reference/test-profile.md), and {sum(row['kafka'] for row in short):.1f} s with Kafka. "
+        f"test profile, and {sum(row['kafka'] for row in short):.1f} s with Kafka. "
         "The steps marked * use `klamm.fetch.max.wait.ms=100`; without that setting, klamm's total is "
         f"{sum(row['klamm'] for row in short):.1f} s. The results are from one run on {run['date']}, on "
-        f"{run['cores']} cores shared with other work (load average {run['load']:.0f}), so they are upper bounds. "
-        "[benchmarks-steps.json](benchmarks-steps.json) has the results for each client."
+        f"{run['cores']} cores with a load average of {run['load']:.0f}."
     )
     yield fill(introduction, 120, break_on_hyphens=False) + "\n"
     yield "| step | group | clients | klamm | Kafka | a broker can shorten it |\n| --- | --- | --- | --- | --- | --- |"
@@ -76,4 +80,3 @@ def lines(run: Mapping[str, Any]) -> Iterator[str]:
         times = _span(list(map(_klamm, some))), _span([row["kafka"] for row in some])
         cells = step, group, "all seven" if len(names) == 7 else ", ".join(names), *times, "yes" if is_short else "no"
         yield f"| {' | '.join(cells)} |"
-    yield "\n" + _METHOD
