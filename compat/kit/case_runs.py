@@ -19,7 +19,7 @@ from compat.kit.differential.comparing import Difference, compare
 from compat.kit.differential.known import KNOWN, explanation
 from compat.kit.differential.recorded import RECORDED, RecordedKafka
 from compat.kit.differential.run import NEEDS_LIVE_KAFKA
-from compat.kit.differential.step import Step
+from compat.kit.differential.step import Skipped, Step
 from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.causes import Causes
 from compat.kit.findings.grades import Grade, rank
@@ -186,10 +186,18 @@ class CaseRuns:
         self._causes.add(verdict.findings)
         self._matrix.add(ran.name, verdict)
         self._allowed += verdict.allowed
-        if NEEDS_LIVE_KAFKA in (ran.cut, *verdict.skipped, *verdict.not_counted):
+        if NEEDS_LIVE_KAFKA in (ran.cut, *verdict.skipped, *verdict.not_counted) or _has_only_substitutes(ran):
             self._needs_live_kafka.append(ran.name)
         if ran.broken:
             self._broken[ran.name] = ran.broken
+
+
+def _has_only_substitutes(ran: CaseResult) -> bool:
+    """Return whether some request was sent only as a substitute, although its API was compared in other steps."""
+    steps = ran.all_steps[0]
+    substitutes = {(step.api, step.request) for step in steps if getattr(step.outcome, "substitute", None) is not None}
+    compared = {(step.api, step.request) for step in steps if not isinstance(step.outcome, Skipped)}
+    return not {api for api, _ in substitutes - compared}.isdisjoint(api for api, _ in compared)
 
 
 def _is_there(pair: pairs.Pair) -> bool:

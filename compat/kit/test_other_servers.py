@@ -150,10 +150,11 @@ def test_an_older_server_gets_the_same_verdicts_from_the_recording(tmp_path):
     old = STRICT | {"klamm.api.versions": "Produce=8,Fetch=11,FindCoordinator=2,CreateTopics=4,Metadata=8,EndTxn=2"}
     cases = "everyday.produce_and_consume everyday.transactions everyday.committed_offsets produce.idempotence"
     with Cluster(config=old, process=True) as cluster:
-        done, report = run(tmp_path, cluster.bootstrap_servers, f"{cases} produce.success")
+        done, report = run(tmp_path, cluster.bootstrap_servers, f"{cases} produce.success produce.sizes")
     assert (causes(report), done.returncode) == ({}, 0)
     assert {row["version"] for row in report["api_versions"] if row["api"] == "Produce"} == set(range(3, 9))
     assert "produce.success" in report["needs_live_kafka"]  # it reads back with Fetch v12
+    assert "produce.sizes" in report["needs_live_kafka"]  # its last request has a fixed version
     assert "produce.idempotence" not in report["needs_live_kafka"]
 
 

@@ -45,6 +45,9 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "random_requests.DescribeQuorum": (".*", INTERNALS),
     "pending_offsets.wrong_commits": ("another id", INTERNALS),  # whether two groups share a partition
     "transactions.offsets": ("with offsets", INTERNALS),
+    # These show only epochs, heartbeat intervals and the sizes of assignments.
+    "share_groups.share_consumers_share": (".*", OPTIONAL),
+    "share_groups.topics_of_share_consumers": (".*", OPTIONAL),
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }
@@ -227,8 +230,10 @@ def _values(request: Any, *fields: str) -> list[Any]:
 def _broker_ids(request: Any) -> Iterator[int]:
     yield from (value for value in _values(request, *_BROKER_ID_FIELDS) if isinstance(value, int))
     for row in getattr(request, "resources", ()):
-        if getattr(row, "resource_type", TOPIC) in _BROKER_RESOURCES and re.fullmatch(r" ?[0-9]+ ?", row.resource_name):
-            yield int(row.resource_name)
+        if getattr(row, "resource_type", TOPIC) in _BROKER_RESOURCES and re.fullmatch(
+            r" ?-?[0-9]+ ?", row.resource_name
+        ):
+            yield abs(int(row.resource_name))
 
 
 def _is_beyond(request: Any, field: str, usual: range) -> bool:

@@ -19,6 +19,7 @@ from klamm.proxy.comparison import ABSENT
 from klamm.proxy.normalize import Json, identity
 
 _VARIABLE: Final = re.compile(r"<(\w+)(?: of [^<>]*)? [0-9]+>")
+_ASSIGNMENTS: Final = (".assignment", ".activeTasks", ".standbyTasks", ".warmupTasks")
 _EMPTY: Final[tuple[Json, ...]] = (None, "", [], ABSENT)
 
 
@@ -54,7 +55,7 @@ class Mismatch(NamedTuple):
     @property
     def is_in_assignment(self) -> bool:
         """Whether the mismatch is in an assignment that the server has computed, not a classic group's leader."""
-        return self.path.startswith(".assignment") and not isinstance(self.reference, str)
+        return self.path.startswith(_ASSIGNMENTS) and not isinstance(self.reference, str)
 
 
 class Variables:
