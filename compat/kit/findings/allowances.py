@@ -48,6 +48,7 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     # These show only epochs, heartbeat intervals and the sizes of assignments.
     "share_groups.share_consumers_share": (".*", OPTIONAL),
     "share_groups.topics_of_share_consumers": (".*", OPTIONAL),
+    "list_offsets.over_segments": ("from [1-9].*", SETTINGS),  # whether retention has removed the deleted segments yet
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }
