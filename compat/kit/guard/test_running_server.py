@@ -108,7 +108,7 @@ def test_cases_change_nothing_and_follow_leaders(klamm: str, tmp_path: Path) -> 
         assert (by_case[name]["unexplained"], by_case[name].get("cut"), by_case[name]["equal"] > 3) == (0, None, True)
     reason = "DeleteAcls has a filter that can match ACLs of others"
     assert by_case["acls.on_brokers"]["skipped"][reason] > 0
-    assert reason in table
+    assert "--disposable also sends the requests that the guard has stopped" in table
     assert reason in page.read_text()
     assert by_case["sessions.two-members"]["cut"] == "the guard cannot check replayed sessions"
 
