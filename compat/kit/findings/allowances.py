@@ -49,6 +49,7 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "share_groups.share_consumers_share": (".*", OPTIONAL),
     "share_groups.topics_of_share_consumers": (".*", OPTIONAL),
     "list_offsets.over_segments": ("from [1-9].*", SETTINGS),  # whether retention has removed the deleted segments yet
+    "groups.unknown_groups": ("a group twice", SETTINGS),  # the server's owner may have a group with that name
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }
