@@ -3,6 +3,7 @@
 import base64
 import json
 from collections import Counter
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -12,6 +13,7 @@ from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.step import CLOSED, STOPPED, Sent, Step
+from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.causes import Causes
 from compat.kit.findings.judge import FOLLOWS, judge
 from compat.kit.findings.ordinary import NOTES, is_ordinary
@@ -141,6 +143,40 @@ def test_variables_may_have_other_numbers_but_must_stay_distinct():
 
     assert graded(ORDINARY, *ids(2, 3)) == []
     assert graded(ORDINARY, *ids(1, 1)) == [("InitProducerId/value/producerId", "serious")]
+
+
+def is_allowed(case, api, note, ours, theirs):
+    allowances = Allowances(SimpleNamespace(left=None, right=None, served={"": ({}, {})}))
+    left, right = ([Step(api, 1, note, outcome, (), 1)] for outcome in (ours, theirs))
+    return not judge(CaseResult(case, [], [], [], "", Counter(), (left, right)), allowances).findings
+
+
+@pytest.mark.parametrize(
+    ("start", "ours", "theirs", "expected"),
+    [
+        (8, {"offset": 8}, {"offset": -1}, True),
+        (8, {"offset": -1}, {"offset": 9}, True),
+        (8, {"offset": 7}, {"offset": -1}, False),  # a deleted record
+        (8, {"offset": 8}, {"offset": 9}, False),
+        (8, {"offset": -1, "errorCode": errors.OFFSET_OUT_OF_RANGE}, {"offset": 9}, False),
+        (0, {"offset": -1}, {"offset": 9}, False),
+    ],
+)
+def test_retention_explains_only_whether_a_timestamp_is_found(start, ours, theirs, expected):
+    outcomes = ({"topics": [{"name": "t", "partitions": [{"errorCode": 0, **row}]}]} for row in (ours, theirs))
+    assert is_allowed("list_offsets.over_segments", "ListOffsets", f"from {start}, timestamp 5", *outcomes) == expected
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "expected"),
+    [
+        ([0, 3, 100, 2], [0, 4, 5000, None], True),
+        ([errors.FENCED_MEMBER_EPOCH, 0, 0, None], [0, 4, 5000, None], False),
+        ({"errorCode": errors.UNKNOWN_MEMBER_ID}, {"errorCode": 0}, False),
+    ],
+)
+def test_a_share_group_may_assign_differently_but_must_not_fail(ours, theirs, expected):
+    assert is_allowed("share_groups.share_consumers_share", "ShareGroupHeartbeat", "b joins", ours, theirs) == expected
 
 
 def report_of(*rows):

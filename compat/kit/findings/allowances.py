@@ -45,10 +45,6 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "random_requests.DescribeQuorum": (".*", INTERNALS),
     "pending_offsets.wrong_commits": ("another id", INTERNALS),  # whether two groups share a partition
     "transactions.offsets": ("with offsets", INTERNALS),
-    # These show only epochs, heartbeat intervals and the sizes of assignments.
-    "share_groups.share_consumers_share": (".*", OPTIONAL),
-    "share_groups.topics_of_share_consumers": (".*", OPTIONAL),
-    "list_offsets.over_segments": ("from [1-9].*", SETTINGS),  # whether retention has removed the deleted segments yet
     "groups.unknown_groups": ("a group twice", SETTINGS),  # the server's owner may have a group with that name
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
@@ -62,6 +58,8 @@ _STEPS_ON_CLUSTERS: Final[Mapping[str, tuple[str, str]]] = {
 """Like `_STEPS`, for a server with several brokers."""
 _WITH_DEFAULT_PARTITIONS: Final = ("metadata.auto_creation", "random_requests.Metadata", "topics.create")
 """Cases that list topics for which they have not chosen a partition count."""
+_WITH_SHARE_ASSIGNMENTS: Final = ("share_groups.share_consumers_share", "share_groups.topics_of_share_consumers")
+"""Cases that show how a share group's epochs and assignments develop. Only their error codes must be equal."""
 
 _BY_SETTINGS: Final[Mapping[int, str]] = {
     errors.SECURITY_DISABLED: ".*Acls",
@@ -113,13 +111,15 @@ class Allowances:
         notes, reason = _STEPS.get(case) or (self._is_cluster and _STEPS_ON_CLUSTERS.get(case)) or ("", "")
         if reason and re.fullmatch(notes, step.request):
             return reason
+        if case in _WITH_SHARE_ASSIGNMENTS and not _is_about_an_error(step, mismatch):
+            return OPTIONAL
+        if case == "list_offsets.over_segments" and _depends_on_retention(step, mismatch):
+            return SETTINGS
         if self._is_cluster and step.api == "DescribeGroups" and _is_unknown_group(mismatch.entries[0]):
             return SPEED  # a new group is listed only once its first record has been replicated
         if _DOES_NOT_WAIT in self.causes and mismatch.field == "recordOffsets":
             return SPEED  # whether the fetch comes before the append
-        if _CREATES_UNKNOWN_TOPICS in self.causes and _UNKNOWN_TOPIC in _values(
-            request, "name", "topic", "resource_name"
-        ):
+        if _CREATES_UNKNOWN_TOPICS in self.causes and _names_the_unknown_topic(request):
             return "it follows from a topic that the server has created in an earlier case"
         if case == "groups.rejected_requests_to_new_groups" and step.api == "ListGroups":
             return INTERNALS  # Kafka lists the group of a rejected join only after another write to its partition
@@ -218,6 +218,30 @@ def _of_field(mismatch: Mismatch) -> str:
     return _FIELDS.get(mismatch.field, "")
 
 
+def _is_about_an_error(step: Step, mismatch: Mismatch) -> bool:
+    """Return whether error codes differ. In a group of several members, a heartbeat is shown as [error code, ...]."""
+    ours, theirs = mismatch.target, mismatch.reference
+    if step.api == "ShareGroupHeartbeat" and not mismatch.path and isinstance(ours, list) and isinstance(theirs, list):
+        return ours[:1] != theirs[:1]
+    return mismatch.kind == Kind.ERROR
+
+
+def _depends_on_retention(step: Step, mismatch: Mismatch) -> bool:
+    """Return whether one server finds no offset for a timestamp after DeleteRecords, and the other a remaining record.
+
+    Kafka searches only one segment. It finds nothing in a segment of deleted records, until retention has removed it.
+    """
+    start = re.match("from ([1-9][0-9]*),", step.request)
+    if start is None or mismatch.kind != Kind.VALUE:
+        return False
+    low, high = sorted(entry.get("offset", 0) for entry in mismatch.entries)
+    return bool(low == -1 and high >= int(start[1]))
+
+
+def _names_the_unknown_topic(request: Any) -> bool:
+    return _UNKNOWN_TOPIC in _values(request, "name", "topic", "resource_name")
+
+
 def _is_unknown_group(entry: Any) -> bool:
     return isinstance(entry, dict) and entry.get("groupState") == "Dead"
 
@@ -232,9 +256,8 @@ def _values(request: Any, *fields: str) -> list[Any]:
 def _broker_ids(request: Any) -> Iterator[int]:
     yield from (value for value in _values(request, *_BROKER_ID_FIELDS) if isinstance(value, int))
     for row in getattr(request, "resources", ()):
-        if getattr(row, "resource_type", TOPIC) in _BROKER_RESOURCES and re.fullmatch(
-            r" ?-?[0-9]+ ?", row.resource_name
-        ):
+        is_of_a_broker = getattr(row, "resource_type", TOPIC) in _BROKER_RESOURCES
+        if is_of_a_broker and re.fullmatch(r" ?-?[0-9]+ ?", row.resource_name):
             yield abs(int(row.resource_name))
 
 
