@@ -58,7 +58,7 @@ def compared(before: Report, now: Report) -> dict[str, Any]:
     }
     remain = {cause for row in now["by_case"] for cause in row.get("causes", ())}
     known = {cause["id"] for cause in before["causes"]}
-    if were - remain or now.get("texts", {}).get("messages") != before.get("texts", {}).get("messages"):
+    if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
     of_the_server = (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known)
     worse += [_change("the server", cause["id"], f"a new {cause['grade']} difference") for cause in of_the_server]
@@ -73,12 +73,16 @@ def _response_count(row: Report) -> int:
     return int(row["equal"] + row["explained"] + row["unexplained"])
 
 
+def _message_count(report: Report) -> int:
+    return int(report.get("texts", {}).get("messages", 0))
+
+
 def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
     return {number for first, last in ranges for number in range(first, min(last, _STEPS_MAX) + 1)}
 
 
 def _worse_in_case(old: Report, new: Report, advertised: Mapping[str, Sequence[int]]) -> list[dict[str, str]]:
-    """`advertised` has the version ranges of the baseline."""
+    """Return what has got worse in one case. `advertised` has the version ranges of the baseline."""
     before, now = old.get("causes", {}), new.get("causes", {})
     changes = [
         _change(new["case"], cause, why)
@@ -125,7 +129,7 @@ def _was_out_of_sight(old: Report, before: Report | None, now: Report, advertise
 
 
 def _is_newly_advertised(api: str, version: int, advertised: Mapping[str, Sequence[int]]) -> bool:
-    """Some steps are named after something else than an API, such as "frame". Those are never new."""
+    """Return whether the baseline did not advertise this version. It is False if `api` is no API, as for "frame"."""
     low, high = advertised.get(api, (0, -1))
     return any(known.name == api.removesuffix(ON_CONTROLLER) for known in APIS.values()) and not low <= version <= high
 

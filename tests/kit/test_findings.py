@@ -14,7 +14,7 @@ from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recorded import RecordedKafka
 from compat.kit.differential.step import CLOSED, STOPPED, Sent, Step
 from compat.kit.findings.allowances import Allowances
-from compat.kit.findings.causes import Causes
+from compat.kit.findings.causes import WORDING, Causes
 from compat.kit.findings.judge import FOLLOWS, judge
 from compat.kit.findings.ordinary import NOTES, is_ordinary
 from compat.kit.matrix import FEATURES, Matrix, feature_of
@@ -276,6 +276,14 @@ HIDING = run_with(OLD, compared_steps=[[1, 10]], not_counted={FOLLOWS: 4})
     ],
 )
 def test_what_is_worse_than_a_baseline(before, now, is_worse):
+    assert bool(baseline.compared(before, now)["worse"]) == is_worse
+
+
+@pytest.mark.parametrize(("messages", "is_worse"), [(4, True), (5, True), (6, False)])
+def test_new_wording_is_worse_unless_there_are_more_messages(messages, is_worse):
+    """A run of fewer cases than in the baseline has fewer messages."""
+    before = run_with(OLD) | {"texts": {"messages": 5}}
+    now = before | {"texts": {"messages": messages}, "causes": [{"id": WORDING, "cases": [], "grade": "cosmetic"}]}
     assert bool(baseline.compared(before, now)["worse"]) == is_worse
 
 
