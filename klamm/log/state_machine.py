@@ -1,8 +1,8 @@
 """The base for state machines that are replicated through a log.
 
 A command decides which records to write. The records are then appended and applied, and the command's response waits
-until they are committed. A state machine never reads a clock, draws a random number or does I/O. The `Driver` owns the
-log, the timers and the pending responses.
+until they are committed. A state machine does no I/O, and gets time and randomness only from injected objects. The
+`Driver` owns the log, the timers and the pending responses.
 """
 
 from __future__ import annotations

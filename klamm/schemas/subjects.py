@@ -8,7 +8,7 @@ DEFAULT_CONTEXT: Final = "."
 GLOBAL_CONTEXT: Final = ".__GLOBAL"
 """The name of the global context. Its config and mode apply to all contexts that have none of their own."""
 ANY_CONTEXT: Final = ":*:"
-"""The prefix that stands for all contexts. For example, `:*:orders` selects `orders` in every context."""
+"""The prefix that stands for all contexts. For example, `:*:orders` matches `orders-value` in any context."""
 
 
 def split_subject(subject: str) -> tuple[str, str]:

@@ -96,9 +96,7 @@ def watch_parent(
 
 
 def take_standard_output() -> TextIO:
-    """Return a private copy of stdout, and point the original stdout at stderr, so that other code cannot write to the
-    copy.
-    """
+    """Return a private copy of stdout. Whatever other code prints to stdout from now on goes to stderr."""
     own = os.dup(1)
     os.dup2(2, 1)
     return open(own, "w", encoding="utf-8")

@@ -207,7 +207,7 @@ class BatchCleaner:
     def _has_passed(self, horizon_ms: int) -> bool:
         """Return whether a delete horizon has passed.
 
-        If a test has advanced klamm's clock since the horizon was set, the skipped time counts as elapsed.
+        If a test has called `advance` since the horizon was set, the skipped time counts as elapsed.
         """
         return horizon_ms <= self._now_ms + self._advances.added_ms(horizon_ms - self._delete_retention_ms)
 

@@ -27,7 +27,7 @@ class Mark(NamedTuple):
 class LogAges(NamedTuple):
     """All artificial ages that tests have added on a node.
 
-    `advances` holds the jumps of the Kafka clock, which make timestamps that the broker has assigned older. `marks`
+    `advances` holds the `advance` calls, which add to the age of timestamps that the broker has assigned. `marks`
     holds the ages that were added to each partition's records, by (topic id, partition).
     """
 

@@ -1,7 +1,7 @@
 """Tracks how much of a log is synced to disk, and builds the flush jobs that sync more of it.
 
-The log directory's flusher thread runs the syncs, and writes the indexes and leader epochs. The recovery point advances
-only after that work has finished, so recovery never trusts an unsynced file.
+The node's flusher threads run the syncs, and write the indexes and leader epochs. The recovery point advances only
+after that work has finished, so recovery never trusts an unsynced file.
 """
 
 from __future__ import annotations

@@ -72,7 +72,7 @@ class Settings:
         """Return all effective settings of a group.
 
         If `klamm.lenient` is on, the coordinator may shorten intervals that the user has not set. The result then has
-        two extra keys for each group protocol:
+        up to two extra keys for each group protocol:
 
         - `PROTOCOL.min.heartbeat.interval.ms` is the shortest heartbeat interval that the coordinator may choose.
         - `PROTOCOL.max.assignment.interval.ms` is the longest time between assignments.

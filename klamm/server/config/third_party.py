@@ -68,7 +68,7 @@ REMOVED_PREFIXES: Final = ("zookeeper.",)
 
 
 def warning_for(name: str) -> str | None:
-    """Return the warning to log for a setting that Kafka does not define.
+    """Return the warning to log for a name that is not one of Kafka's static broker settings.
 
     Returns "" if the setting is accepted silently, and None if it must be rejected.
     """

@@ -103,7 +103,7 @@ BROKER_ROWS: Final = table(
             "Maximum size of a response that carries a metadata snapshot chunk.",
         "controller.quorum.fetch.timeout.ms":
             "A voter becomes a candidate if it cannot fetch from the leader for this long. The leader resigns if no "
-            "majority of the voters has fetched for this long.",
+            "majority of the voters has fetched for 1.5 times this long.",
         "controller.quorum.request.timeout.ms": "Timeout of requests between nodes of the quorum.",
         "controller.quorum.retry.backoff.ms": "Delay before a failed quorum request is retried.",
         "controller.quorum.voters":
