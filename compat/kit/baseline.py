@@ -16,7 +16,7 @@ from klamm.system.text_files import decode_text
 Report = Mapping[str, Any]
 
 _STEPS_MAX: Final = 100_000
-_SAME_OPTIONS: Final = {"against": "--against", "short": "--short", "disposable": "--disposable", "strict": "--strict"}
+_SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
 
 
 def read(path: Path, now: Report) -> Report:
@@ -34,10 +34,10 @@ def read(path: Path, now: Report) -> Report:
         raise ValueError(f"{path} is not a report with causes; write a new baseline with --json") from None
     if is_unfinished:
         raise ValueError(f"the baseline {path} is from a run that did not finish")
-    for key, option in _SAME_OPTIONS.items():
+    for key in _SAME_OPTIONS:
         if before.get(key, False) != now[key]:
-            values = f"{json.dumps(before.get(key))} in the baseline, and {json.dumps(now[key])} now"
-            raise ValueError(f"the baseline {path} needs the same {option} as this run: it is {values}")
+            values = f"{json.dumps(before.get(key, False))} in the baseline, and {json.dumps(now[key])} now"
+            raise ValueError(f"the baseline {path} needs the same --{key} as this run: it is {values}")
     return dict(before)
 
 

@@ -14,7 +14,7 @@ import shlex
 import signal
 import ssl
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
@@ -27,7 +27,7 @@ from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_o
 from compat.harness.kafka_jars import MissingTool
 from compat.kit import baseline, exchange, html, junit, pairs, suite_runs, text
 from compat.kit.case_runs import CaseRuns, RandomRequests, is_klamm_against_kafka
-from compat.kit.differential.cases import CaseFunction, all_cases
+from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
 from compat.kit.differential.drawing import NAMES
 from compat.kit.differential.plan import TIMEOUT_S
 from compat.kit.differential.recorded import RECORDED
@@ -37,7 +37,13 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.text_files import decode_text
 
-SHORT = (
+LEFT_OUT_OF_SHORT = (
+    "live_configs.*", "random_requests.*", "feature_levels.*", "configs.incremental_topic",
+    "configs.incremental_broker", "configs.alter_configs", "subscriptions.unreadable_subscriptions",
+    "sessions.two-members",
+)  # fmt: skip
+"""The slow cases. `--short` runs all others, except those that need a broker with special settings."""
+QUICK = (
     "everyday.*", "api_versions.*", "produce.success", "produce.acks", "produce.bad_records", "produce.idempotence",
     "produce.sizes", "produce.timestamps", "produce.compacted", "produce.several_codecs_read_back", "fetch.offsets",
     "fetch.wrong_places", "fetch.sessions", "fetch.waits_for_records", "list_offsets.timestamps", "metadata.by_name",
@@ -46,7 +52,7 @@ SHORT = (
     "streams_groups.one_member", "topics.create", "topics.delete", "topics.create_partitions", "topics.delete_records",
     "configs.describe_some",
 )  # fmt: skip
-"""The cases of `--short`."""
+"""The cases of `--quick`."""
 _TIMEOUT_MIN_S = 3.0
 """Some cases wait two seconds to confirm that no response comes."""
 
@@ -61,7 +67,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--bootstrap", metavar="HOST:PORT", help="test a running server; the run changes only what has its prefix")
     add("--disposable", action="store_true", help=DISPOSABLE_HELP)
     add("--provider", choices=providers.PROVIDERS, default="auto", help="how to start Kafka (default: auto)")
-    add("--short", action="store_true", help="run a fixed selection of the cases")
+    select = parser.add_mutually_exclusive_group().add_argument
+    select("--short", action="store_true", help="leave out the slow cases and the client suites; with a live "
+           "reference, send only the lowest and the highest version of each API")  # fmt: skip
+    select("--quick", action="store_true", help="like --short, but run only a small, fixed selection of the cases")
     add("--only", action="append", metavar="PATTERN", help="run only these cases and suites, for example 'fetch.*'")
     add("--skip", action="append", metavar="PATTERN", help="leave these cases and suites out")
     add("--no-suites", action="store_true", help="leave the client suites out")
@@ -100,7 +109,7 @@ def run(options: argparse.Namespace) -> int:
         interrupt_on_signals()
         if options.exchange:
             step = exchange.parse(options.exchange)
-            shown, differs = exchange.repeat(_wanted(options), *step, options.short)
+            shown, differs = exchange.repeat(_wanted(options), *step, _has_few_versions(options))
             sys.stdout.write(shown)
             return int(differs)
         wanted = _wanted(options)
@@ -164,16 +173,27 @@ def _matches(name: str, patterns: Sequence[str] | None) -> bool:
     return any(fnmatchcase(name, pattern) or pattern in name for pattern in patterns or ())
 
 
+def _named(names: Iterable[str], patterns: Sequence[str]) -> list[str]:
+    return [name for name in names if any(fnmatchcase(name, pattern) for pattern in patterns)]
+
+
 def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[Suite]]:
-    """Return the cases and suites that `--only` or `--short` selects."""
+    """Return the cases and suites that `--only`, `--short` or `--quick` selects."""
     named = partial(_matches, patterns=options.only)
     cases, suites = all_cases(), [] if options.no_suites else all_suites()
     if options.only:
         return {name: case for name, case in cases.items() if named(name)}, [s for s in suites if named(s.name)]
     if options.short:
-        short = {name: case for name, case in cases.items() if any(fnmatchcase(name, one) for one in SHORT)}
-        return short, []
+        left_out = {*SPECIAL, *_named(cases, LEFT_OUT_OF_SHORT)}
+        return {name: case for name, case in cases.items() if name not in left_out}, []
+    if options.quick:
+        return {name: cases[name] for name in _named(cases, QUICK)}, []
     return cases, suites
+
+
+def _has_few_versions(options: argparse.Namespace) -> bool:
+    """Return whether a run with a live reference sends only the lowest and the highest version of each API."""
+    return bool(options.short or options.quick)
 
 
 def _random_apis(options: argparse.Namespace) -> list[str]:
@@ -219,7 +239,8 @@ def _wanted(options: argparse.Namespace) -> pairs.PairSpec:
 def _rerun(options: argparse.Namespace, wanted: pairs.PairSpec) -> str:
     """Return the command line that selects the same servers and the same API versions."""
     words = ["--bootstrap" if ":" in wanted.left else "--target", wanted.left, "--against", wanted.right]
-    for name in ("disposable", "short", "strict", "tls", "tls_ca", "tls_cert", "sasl", "user", "password_file"):
+    credentials = ("tls", "tls_ca", "tls_cert", "sasl", "user", "password_file")
+    for name in ("disposable", "short", "quick", "strict", *credentials):
         if value := getattr(options, name):
             words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
     if options.provider != "auto":
@@ -242,13 +263,13 @@ def _report(
 ) -> dict[str, Any]:
     """The card. It is written to the --json file as it grows, with `unfinished`, until a run has come to its end."""
     report: dict[str, Any] = {"target": wanted.left, "against": wanted.right, "short": options.short}
-    report["is_part"] = bool(options.only)
+    report |= {"quick": options.quick, "is_part": bool(options.only)}
     switches = {"disposable": options.disposable, "strict": options.strict}
     earlier = options.baseline and baseline.read(options.baseline, report | switches)
     if before := _unfinished(options, report):
         report = before
     else:
-        runs = CaseRuns(wanted, options.short, _rerun(options, wanted), _note)
+        runs = CaseRuns(wanted, _has_few_versions(options), _rerun(options, wanted), _note)
         random = RandomRequests(options.random, options.seed, _random_apis(options))
         report |= switches | runs.run(cases, random) | {"suites": []}
         _save(options, report | {"unfinished": True})
@@ -277,7 +298,7 @@ def _unfinished(options: argparse.Namespace, same: Mapping[str, Any]) -> dict[st
     if not options.resume or not options.json.exists():
         return {}
     found: dict[str, Any] = json.loads(options.json.read_text())
-    is_same = all(found.get(name) == value for name, value in same.items())
+    is_same = all(found.get(name, False) == value for name, value in same.items())  # older reports lack `quick`
     if not is_same:
         raise ValueError(f"{options.json} is the card of another run; leave --resume out to begin anew")
     return found

@@ -95,8 +95,9 @@ def test_a_run_that_was_cut_off_goes_on(tmp_path: Path, capsys: pytest.CaptureFi
     assert main(arguments) == 0  # nothing is started: what was asked for is on the card
     assert "cases 1, responses 1: 1 equal (100 %)" in capsys.readouterr().out
     assert "unfinished" not in json.loads(card.read_text())
-    assert main([*arguments, "--short"]) == 2
-    assert "another run" in capsys.readouterr().err
+    for option in ("--short", "--quick"):
+        assert main([*arguments, option]) == 2
+        assert "another run" in capsys.readouterr().err
 
 
 def test_suites_that_are_on_the_card_are_not_run_again() -> None:

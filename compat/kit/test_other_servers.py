@@ -245,7 +245,8 @@ def test_a_baseline_fails_only_on_what_got_worse(klamm, tmp_path):
         response.topics[0].partitions[0].error_code = errors.REBALANCE_IN_PROGRESS
 
     def reports(address, *more):
-        done, report = run(tmp_path, address, "everyday.committed_offsets everyday.acks_0", "--junit", junit, *more)
+        cases = "everyday.committed_offsets everyday.acks_0"
+        done, report = run(tmp_path, address, cases, "--quick", "--junit", junit, *more)
         return done, report, [test.get("name") for test in ElementTree.parse(junit).iterfind("*/*[failure]")]
 
     junit, good, bad = tmp_path / "junit.xml", tmp_path / "good.json", tmp_path / "bad.json"
@@ -259,6 +260,7 @@ def test_a_baseline_fails_only_on_what_got_worse(klamm, tmp_path):
 
         (cause,) = report["causes"]
         assert (cause["example"]["target"], cause["example"]["reference"]) == ("REBALANCE_IN_PROGRESS (27)", "no error")
+        assert (report["quick"], report["short"], "--quick" in cause["command"]) == (True, False, True)
         repeated = command(*shlex.split(cause["command"])[3:])
         assert (repeated.returncode, '"committedOffset": 5' in repeated.stdout) == (1, True)
         assert cause["summary"] in repeated.stdout

@@ -46,7 +46,7 @@ def test_every_client_suite_ran_on_both_and_lost_nothing() -> None:
 def test_result_has_every_version_and_only_existing_cases() -> None:
     assert {row["case"] for row in REPORT["by_case"]} <= set(all_cases())
     assert REPORT["not_asked"] == []
-    assert not REPORT["short"]
+    assert not (REPORT["short"] or REPORT.get("quick"))
 
 
 def test_known_differences_are_numbered_and_met() -> None:

@@ -24,8 +24,8 @@ from compat.kit.pairs import SETTINGS
 Selection = tuple[str, ...]
 """The options that select the cases of a run."""
 
-SHORT: Final[Selection] = ("--short",)
-QUICK: Final = {
+QUICK: Final[Selection] = ("--quick",)
+IN_CI: Final = {
     "retry-is-appended-again": "everyday.idempotence",
     "sequence-error-has-message": "everyday.idempotence",
     "missing-offset-is-zero": "everyday.committed_offsets",
@@ -91,19 +91,19 @@ def _assert_one_cause(name: str, run: Run) -> None:
     assert (run.status, list(grades.values())) == (1, [BUGS[name].grade]), f"{grades}; {BUGS[name].why}"
 
 
-@pytest.mark.parametrize("name", QUICK)
+@pytest.mark.parametrize("name", IN_CI)
 def test_one_case_shows_the_bug(name: str, run_with_bug: RunWithBug) -> None:
-    _assert_one_cause(name, run_with_bug(name, ("--only", QUICK[name])))
+    _assert_one_cause(name, run_with_bug(name, ("--only", IN_CI[name])))
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)  # with heartbeat-hides-rebalance, the kit waits for its timeout in every round
 @pytest.mark.parametrize("name", BUGS)
 def test_bug_is_one_cause_with_its_grade(name: str, run_with_bug: RunWithBug) -> None:
-    _assert_one_cause(name, run_with_bug(name, SHORT))
+    _assert_one_cause(name, run_with_bug(name, QUICK))
 
 
 @pytest.mark.soak
 def test_nothing_is_worse_without_a_bug(run_with_bug: RunWithBug) -> None:
-    run = run_with_bug(NO_BUG, SHORT)
+    run = run_with_bug(NO_BUG, QUICK)
     assert (run.status, _worse_causes(run.report)) == (0, {})

@@ -230,9 +230,10 @@ def _api_lines(report: Mapping[str, Any]) -> Iterator[str]:
     rows, grades = by_api(report), worst_grades(report)
     not_asked = {row["api"]: row["versions"] for row in report.get("not_asked", ())}
     absent = {row["api"]: row["versions"] for row in report.get("absent", ())}
+    is_selection = any(report.get(key) for key in ("is_part", "short", "quick"))
     for api in sorted({*rows, *not_asked, *absent}):
         versions = rows.get(api, {})
-        if not versions and (report.get("is_part") or report.get("short") or api not in not_asked):
+        if not versions and (is_selection or api not in not_asked):
             continue
         marks = {
             version: _GRADE_MARKS.get(grades.get((api, version), ""), _MARKS[verdict(row)])

@@ -41,11 +41,20 @@ def test_a_server_does_not_load_it() -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-def test_a_short_run_is_a_fixed_selection(capsys):
-    assert main.main(["compat", "run", "--list", "--short", "--no-suites"]) == 0
-    listed = capsys.readouterr().out.split()
-    assert [pattern for pattern in command.SHORT if not fnmatch.filter(listed, pattern)] == []
-    assert "odd_frames.sizes" not in listed
+def test_a_quick_run_is_a_part_of_a_short_one(capsys):
+    def listed(option):
+        assert main.main(["compat", "run", "--list", option]) == 0
+        return set(capsys.readouterr().out.splitlines())
+
+    quick = listed("--quick")
+    assert [pattern for pattern in command.QUICK if not fnmatch.filter(quick, pattern)] == []
+    assert quick < listed("--short")
+
+
+def test_a_run_is_either_short_or_quick(capsys):
+    with pytest.raises(SystemExit) as ended:
+        main.main(["compat", "run", "--list", "--short", "--quick"])
+    assert (ended.value.code, "not allowed with" in capsys.readouterr().err) == (2, True)
 
 
 def test_a_run_that_compares_nothing_fails(capsys):

@@ -243,7 +243,7 @@ def run_with(causes, high=9, **row):
         for name, (grade, first, last, api, version) in causes.items()
     }
     case = {"case": "a.b", "equal": 8, "explained": 0, "unexplained": 2, "causes": rows, **row}
-    options = {"against": "recorded", "short": False, "disposable": False, "strict": False}
+    options = {"against": "recorded", "short": False, "quick": False, "disposable": False, "strict": False}
     return {
         **options,
         "by_case": [case],
@@ -295,6 +295,8 @@ def test_new_wording_is_worse_unless_there_are_more_messages(messages, is_worse)
         ("[]", "not a report"),
         (json.dumps(run_with(OLD) | {"unfinished": True}), "did not finish"),
         (json.dumps(run_with(OLD) | {"against": "kafka"}), "the same --against"),
+        (json.dumps(run_with(OLD) | {"short": True}), "the same --short"),
+        (json.dumps(run_with(OLD) | {"quick": True}), "the same --quick"),
     ],
 )
 def test_an_unusable_baseline_is_refused(tmp_path, content, message):
