@@ -92,16 +92,16 @@ class MemberConnections:
 
     def note(self, connection: object, api_key: int, request: Any, *, has_failed: bool) -> None:
         """Record the outcome of a request of one of the `MEMBERSHIP_APIS`, or of a failed OffsetCommit."""
-        if has_failed:
+        if api_key == apis.LEAVE_GROUP or getattr(request, "member_epoch", 0) < 0:
+            # A client that has left may assign partitions manually, and then commits with generation -1.
+            self._groups.get(connection, {}).pop(request.group_id, None)
+        elif has_failed:
             self.fence_if_expelled(connection, request)
         elif api_key == apis.HEARTBEAT and (request.group_id, request.member_id) in self._expelled:
             # A coordinator that is loading accepts any heartbeat. A classic member that has rejoined has a new id.
             self.fence_if_expelled(connection, request)
-        elif api_key != apis.LEAVE_GROUP and getattr(request, "member_epoch", 0) >= 0:
+        else:
             self._groups.setdefault(connection, {})[request.group_id] = False
-        elif not self.is_fenced(connection, request.group_id):
-            # A client that has left may assign partitions manually, and then commits with generation -1.
-            self._groups.get(connection, {}).pop(request.group_id, None)
 
 
 class MemberTracker:

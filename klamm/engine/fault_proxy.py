@@ -71,6 +71,8 @@ class FaultProxy:
         self.auto_created: defaultdict[int, set[str]] = defaultdict(set)
         """Open connection -> the topics that its Metadata requests allow the broker to create."""
         self._links: dict[int, WatchedLink] = {}
+        self._software: dict[int, str] = {}
+        """Open connection -> the software name in its ApiVersions request."""
         self._members: dict[MemberKey, int] = {}
         """The connection of each member's last request, while that connection is open."""
         self._fetches: dict[int, tuple[str, list[TopicPartition], float]] = {}
@@ -116,6 +118,7 @@ class FaultProxy:
     def on_close(self, link: WatchedLink, closed_by: str) -> None:
         self._links.pop(link.id, None)
         self._fetches.pop(link.id, None)
+        self._software.pop(link.id, None)
         self.auto_created.pop(link.id, None)
         self._members = {member: link_id for member, link_id in self._members.items() if link_id != link.id}
 
@@ -131,6 +134,8 @@ class FaultProxy:
                 self._fetches[link.id] = exchange.client_id or "", partitions, exchange.sent_ms
         elif exchange.api_key == apis.METADATA and (request := exchange.decoded_request()) is not None:
             self._note_metadata(link, request)
+        elif exchange.api_key == apis.API_VERSIONS:
+            self._software[link.id] = getattr(exchange.decoded_request(), "client_software_name", "")
         elif exchange.api_key == apis.OFFSET_COMMIT and (request := exchange.decoded_request()) is not None:
             self._check_commit(link, exchange, request)
         for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
@@ -162,7 +167,8 @@ class FaultProxy:
 
     def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
         """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""
-        if (rejection := rejection_of(self.member_connections, link, request)) is not None:
+        software = self._software.get(link.id, "")
+        if (rejection := rejection_of(self.member_connections, link, software, request)) is not None:
             exchange.rule, exchange.item_errors = rejection, None
 
     def _note_metadata(self, link: WatchedLink, request: Any) -> None:

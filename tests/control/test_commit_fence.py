@@ -108,6 +108,29 @@ def test_a_member_that_has_rejoined_or_left_can_commit(world, roll_back):
     assert commit(member.wire) == "NONE"
 
 
+@pytest.mark.parametrize("software", ["apache-kafka-java", "confluent-kafka-python", "kafka-python"])
+def test_a_known_client_that_switches_to_assign_can_commit(world, roll_back, software):
+    (member,) = join(world, "classic", 1)
+    ask(member.wire, "ApiVersions", 3, client_software_name=software, client_software_version="1")
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(roll_back)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        member.beat()
+        running.result(30)
+    assert commit(member.wire) == "NONE"
+
+
+def test_an_expelled_member_that_unsubscribes_can_commit(cluster, world):
+    (member,) = join(world, "classic", 1)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(cluster.reset)
+        wait_until(lambda: member.beat() == "UNKNOWN_MEMBER_ID")
+        running.result(30)
+    assert commit(member.wire) == "UNKNOWN_MEMBER_ID"
+    ask(member.wire, "LeaveGroup", 1, group_id="t", member_id=member.id)
+    assert commit(member.wire) == "NONE"
+
+
 @pytest.mark.parametrize("has_reconnected", [False, True])
 def test_a_heartbeat_that_a_loading_coordinator_accepts_does_not_lift_the_fence(has_reconnected):
     class Connection:

@@ -41,10 +41,11 @@ class ClientConnections(contextlib.ExitStack):
     def __init__(self) -> None:
         super().__init__()
         self._paused: set[Connection] = set()
-        self._detached: list[tuple[int, str, asyncio.Transport, list[str]]] = []
+        self._detached: list[tuple[int, str, asyncio.Transport, Connection, list[str]]] = []
         """The connections that are detached and not yet attached.
 
-        Each has a node id, a listener name, a transport, and the groups in which its client was a member.
+        Each has a node id, a listener name, a transport, the old connection, and the groups in which its client was a
+        member.
         """
         self.callback(self._release)
 
@@ -76,7 +77,7 @@ class ClientConnections(contextlib.ExitStack):
             for connection in listener.connections:
                 if connection in self._paused and (transport := connection.detach()) is not None:
                     group_ids = member_connections(broker).groups_of(connection)
-                    self._detached.append((broker.node_id, listener.name, transport, group_ids))
+                    self._detached.append((broker.node_id, listener.name, transport, connection, group_ids))
         # Close the others only when the nodes are back: kafka-python's poll raises if a connection is refused.
         self.enter_context(kept_open(filter(None, (each.transport for _, each in broker.listeners.connections()))))
 
@@ -88,9 +89,11 @@ class ClientConnections(contextlib.ExitStack):
         members = {broker.node_id: member_connections(broker) for broker in brokers}
         listeners = {(broker.node_id, each.name): each for broker in brokers for each in broker.listeners.all}
         detached, self._detached = self._detached, []
-        for node_id, name, transport, group_ids in detached:
+        for node_id, name, transport, old, group_ids in detached:
             if (node_id, name) in listeners and not transport.is_closing():
-                members[node_id].fence(listeners[node_id, name].adopt(transport), group_ids)
+                connection = listeners[node_id, name].adopt(transport)
+                connection.greeting = old.greeting
+                members[node_id].fence(connection, group_ids)
             else:
                 transport.abort()
         for broker in brokers:

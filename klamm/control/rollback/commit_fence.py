@@ -5,7 +5,8 @@ generation, and may then commit its old position with generation -1, as aiokafka
 would accept that as the commit of an admin client, and the group would skip new records.
 
 Only the connection tells such a commit from an admin client's, so the fence applies to the members' connections
-(`MemberConnections`).
+(`MemberConnections`). A former member that has switched to `assign` sends the same commit legitimately, so the fence
+spares the clients that are known not to commit an old position on their own.
 """
 
 from __future__ import annotations
@@ -24,8 +25,11 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall
     from klamm.control.node_context import NodeContext
     from klamm.server.broker import Broker
+    from klamm.server.network.connection import Connection
 
 _REJECTION: Final = Rule({"name": "commit of an expelled member", "do": "error", "error": "UNKNOWN_MEMBER_ID"})
+_SPARED_SOFTWARE: Final = ("apache-kafka-java", "confluent-kafka", "kafka-python", "librdkafka")
+"""The prefixes of the software names (KIP-511) whose commits are never rejected. aiokafka sends no name."""
 _EARLIER_MEMBERS_MAX: Final = 1000
 """How many members of earlier resets and restores are remembered, in addition to those of the latest one."""
 
@@ -56,7 +60,13 @@ def _fence_commits(context: NodeContext, expelled: Collection[MemberKey]) -> Non
 def enforce_fence(broker: Broker) -> None:
     """Make a broker check commits against the fence. If no member was ever fenced, commits keep their fast path."""
     if (connections := member_connections(broker)).may_be_fenced:
-        faults_of(broker).check_commits(partial(rejection_of, connections))
+        faults_of(broker).check_commits(partial(_rejection_in_broker, connections))
+
+
+def _rejection_in_broker(connections: MemberConnections, connection: Connection, commit: Any) -> Rule | None:
+    from klamm.server.handlers.api_versions import client_software
+
+    return rejection_of(connections, connection, client_software(connection.greeting)[0], commit)
 
 
 def member_connections(broker: Broker) -> MemberConnections:
@@ -66,8 +76,10 @@ def member_connections(broker: Broker) -> MemberConnections:
     return tracker.connections
 
 
-def rejection_of(connections: MemberConnections, connection: object, commit: Any) -> Rule | None:
+def rejection_of(connections: MemberConnections, connection: object, software: str, commit: Any) -> Rule | None:
     """Return the fault rule that rejects an OffsetCommit, or None if the coordinator should decide."""
+    if software.startswith(_SPARED_SOFTWARE):
+        return None
     connections.fence_if_expelled(connection, commit)
     is_stale = commit.generation_id_or_member_epoch < 0 and connections.is_fenced(connection, commit.group_id)
     return _REJECTION if is_stale else None
