@@ -1,6 +1,7 @@
 """How the kit turns the steps of two servers into graded causes, verdicts and a comparison with a baseline."""
 
 import base64
+import copy
 import json
 from collections import Counter
 from types import SimpleNamespace
@@ -12,12 +13,14 @@ from compat.kit import baseline, html, junit, text
 from compat.kit.differential.card import Card
 from compat.kit.differential.cases import all_cases
 from compat.kit.differential.recorded import RecordedKafka
-from compat.kit.differential.step import CLOSED, STOPPED, Sent, Step
+from compat.kit.differential.run import NOT_ADVERTISED
+from compat.kit.differential.step import CLOSED, STOPPED, Sent, Skipped, Step
 from compat.kit.findings.allowances import Allowances
 from compat.kit.findings.causes import WORDING, Causes
 from compat.kit.findings.judge import FOLLOWS, judge
 from compat.kit.findings.ordinary import NOTES, is_ordinary
 from compat.kit.matrix import FEATURES, Matrix, feature_of
+from compat.kit.pairs import Pair
 from compat.kit.running import CaseResult
 from klamm.kproto import errors, records
 from klamm.kproto.messages.fetch import FetchRequest
@@ -125,6 +128,73 @@ def test_an_early_difference_does_not_count_again():
     )
     assert [finding.target.number for finding in verdict.findings] == [1, 4, 5]
     assert verdict.not_counted == {FOLLOWS: 3}
+
+
+def loop_over_versions(versions, name_in):
+    """Judge a produce and a fetch for each version. The server has only Produce v9, and skips offset 0."""
+    left, right = [], []
+    for version in versions:
+        names = frozenset([name_in(version)])
+        response = produced(1) if version == 9 else Skipped(NOT_ADVERTISED, produced(1))
+        for api, recorded, sent, ours, theirs in (
+            ("Produce", version, 9, response, produced(0)),
+            ("Fetch", 11, 11, fetched([(1, b"a")]), fetched([A])),
+        ):
+            left.append(Step(api, recorded, "step", ours, (), len(left) + 1, Sent(api, sent, None, names)))
+            right.append(Step(api, recorded, "step", theirs, (), len(left)))
+    return judge(CaseResult(ORDINARY, [], [], [], "", Counter(), (left, right)), None)
+
+
+@pytest.mark.parametrize("recorded_versions", [(9, 10, 11), (7, 8, 9)])
+def test_substitutes_add_no_cause_that_a_live_reference_would_not_show(recorded_versions):
+    live, recorded = (loop_over_versions(versions, "topic{}".format) for versions in ((9,), recorded_versions))
+    assert [one.cause for one in recorded.findings] == [one.cause for one in live.findings]
+    assert (len(recorded.findings), recorded.not_counted) == (1, {FOLLOWS: 3})
+
+
+def test_a_substitute_does_not_hide_the_request_that_is_compared():
+    verdict = loop_over_versions((8, 9), lambda version: "shared")
+    assert "Produce/value/baseOffset" in [finding.cause for finding in verdict.findings]
+
+
+def causes_after(case, change):
+    """Return the causes for another server, whose responses are Kafka's after `change(step)`."""
+    kafka = RecordedKafka()
+    theirs = kafka.steps(case, is_guarded=True)[0]
+    ours = [step._replace(outcome=change(copy.deepcopy(step))) for step in theirs]
+    assert ours != theirs
+    allowances = Allowances(Pair(kafka, kafka, {"": (kafka.serves(""),) * 2}))
+    verdict = judge(CaseResult(case, [], [], [], "", Counter(), (ours, theirs)), allowances)
+    return {finding.cause for finding in verdict.findings}
+
+
+@pytest.mark.parametrize(
+    ("case", "expected"),
+    [("metadata.by_id", set()), ("metadata.describe_topic_partitions", {"DescribeTopicPartitions/order/partitions"})],
+)
+def test_the_order_of_partitions_counts_only_where_a_cursor_depends_on_it(case, expected):
+    def reverse_partitions(step):
+        for topic in step.outcome["topics"] if isinstance(step.outcome, dict) else ():
+            topic["partitions"].reverse()
+        return step.outcome
+
+    assert causes_after(case, reverse_partitions) == expected
+
+
+@pytest.mark.parametrize(
+    ("steps", "winner", "is_allowed"),
+    [(range(11, 15), "roundrobin", True), (range(11, 15), "sticky", False), ([2], "roundrobin", False)],
+    ids=["tied", "no candidate", "one member"],
+)
+def test_either_protocol_may_win_a_tied_vote(steps, winner, is_allowed):
+    def elect(step):
+        if step.number in steps:
+            step.outcome["protocolName"] = winner
+            for member in step.outcome.get("members", ()):
+                member["metadata"] = base64.b64encode(b"o").decode()
+        return step.outcome
+
+    assert (causes_after("groups.pending_member", elect) == set()) == is_allowed
 
 
 def test_a_cosmetic_difference_hides_nothing():

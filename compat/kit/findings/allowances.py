@@ -6,11 +6,13 @@ Each rule looks at one mismatch, and returns the reason if it is allowed.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from base64 import b64encode
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, cast
 
 from compat.harness.external import ExternalTarget
 from compat.kit.client_versions import clients, negotiated
+from compat.kit.differential.cases.groups import PROTOCOLS
 from compat.kit.differential.run import TOPIC_SOURCE, TRANSIENT
 from compat.kit.differential.step import Step
 from compat.kit.findings.mismatches import Kind, Mismatch
@@ -37,6 +39,25 @@ _FIELDS: Final[Mapping[str, str]] = {
     **dict.fromkeys(("statusDetail", "sessionId"), OPTIONAL),
 }  # fmt: skip
 """Fields that may have any value."""
+
+_IN_ANY_ORDER: Final[Mapping[str, tuple[str, ...]]] = {
+    "Metadata": ("partitions",),
+    "FindCoordinator": ("coordinators",),
+    "OffsetFetch": ("groups",),
+    "DescribeShareGroupOffsets": ("groups",),
+    "DescribeProducers": ("topics", "partitions"),
+    "DescribeTransactions": ("transactionStates",),
+}
+"""Lists whose entries clients find by name or index, by API. Kafka's order is stable, so normalization keeps it."""
+
+_AFTER_A_TIED_VOTE: Final[Mapping[str, str]] = {
+    "groups.pending_member": "first: (joins again|assigns to both)|second: (joins|gets its assignment)",
+}
+"""The notes of steps that show which protocol has won a tied vote, by case. Kafka picks one by hash order."""
+_TIED_VALUES: Final[Mapping[str, Sequence[object]]] = {
+    "protocolName": [protocol["name"] for protocol in PROTOCOLS],
+    "metadata": [b64encode(cast(bytes, protocol["metadata"])).decode() for protocol in PROTOCOLS],
+}
 
 _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "groups.internal_topics": (".*", INTERNALS),
@@ -115,6 +136,8 @@ class Allowances:
             return OPTIONAL
         if case == "list_offsets.over_segments" and _depends_on_retention(step, mismatch):
             return SETTINGS
+        if _is_open_choice(case, step, mismatch):
+            return OPTIONAL
         if self._is_cluster and step.api == "DescribeGroups" and _is_unknown_group(mismatch.entries[0]):
             return SPEED  # a new group is listed only once its first record has been replicated
         if _DOES_NOT_WAIT in self.causes and mismatch.field == "recordOffsets":
@@ -195,6 +218,14 @@ class Allowances:
             if self._has_spare_partitions and step.api in ("Metadata", "DescribeTopicPartitions"):
                 return PARTITIONS
         return ""
+
+
+def _is_open_choice(case: str, step: Step, mismatch: Mismatch) -> bool:
+    """Return whether a mismatch is only the order of a list with keys, or the winner of a tied vote."""
+    if mismatch.kind == Kind.ORDER:
+        return mismatch.field in _IN_ANY_ORDER.get(step.api, ())
+    is_after_a_tie = case in _AFTER_A_TIED_VOTE and re.fullmatch(_AFTER_A_TIED_VOTE[case], step.request)
+    return bool(is_after_a_tie) and mismatch.target in _TIED_VALUES.get(mismatch.field, ())
 
 
 def _of_field(mismatch: Mismatch) -> str:

@@ -8,7 +8,7 @@ request that is invalid in every state.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -117,18 +117,48 @@ def judge(
     Without `allowances`, every difference counts. `is_known` selects the steps whose differences are documented: they
     count, but yield no findings. A step does not count if `is_repeated` rejects one of its findings.
     """
-    judging = _Judge(result.name, allowances, is_known, is_repeated)
     targets, references = result.all_steps
     responses = ([step for step in steps if step.api != STOPPED] for steps in (targets, references))
     partners = {target.number: reference for target, reference in _aligned(*responses)}
+
+    def judge_steps(parted_by_substitutes: Mapping[int, Mapping[str, str]]) -> _Judge:
+        judging = _Judge(result.name, allowances, is_known, is_repeated, parted_by_substitutes)
+        for step in targets:
+            if step.number in partners:
+                judging.add(step, partners[step.number])
+            elif step.api == STOPPED and not result.broken and (step.number <= len(references) or not result.cut):
+                judging.add_stop(step)
+        if not result.cut and not result.broken:
+            judging.check_same_steps(targets, references)
+        return judging
+
+    first = judge_steps({})
+    parted = _parted_by_substitutes(targets, first.parting_writes)
+    return (judge_steps(parted) if parted else first).verdict
+
+
+def _parted_by_substitutes(
+    targets: Sequence[Step], parting_writes: Sequence[tuple[Step, str]]
+) -> dict[int, dict[str, str]]:
+    """Return the names whose state each substitute has made differ, with the reasons, by step number.
+
+    A substitute's response is not compared, but a case that loops over versions also sends the same request in a
+    version that is. For example, if a server has only JoinGroup v5 and a join goes differently in the loop's pass for
+    v5, then it does so in the passes for v6 to v9 too, which use other groups. Names that both requests share are left
+    out, so that a substitute cannot hide the compared request's own finding.
+    """
+    compared = {
+        (step.api, step.version, step.request): (step.sent.names, reason)
+        for step, reason in parting_writes
+        if step.sent
+    }
+    parted = {}
     for step in targets:
-        if step.number in partners:
-            judging.add(step, partners[step.number])
-        elif step.api == STOPPED and not result.broken and (step.number <= len(references) or not result.cut):
-            judging.add_stop(step)
-    if not result.cut and not result.broken:
-        judging.check_same_steps(targets, references)
-    return judging.verdict
+        is_substitute = isinstance(step.outcome, Skipped) and step.outcome.substitute is not None
+        if is_substitute and step.sent and (same := compared.get((step.api, step.sent.version, step.request))):
+            shared_names, reason = same
+            parted[step.number] = dict.fromkeys(step.sent.names - shared_names, reason)
+    return parted
 
 
 def _aligned(targets: Sequence[Step], references: Sequence[Step]) -> Iterator[tuple[Step, Step | None]]:
@@ -161,12 +191,16 @@ class _Judge:
         allowances: Allowances | None,
         is_known: Callable[[Step, Step], bool],
         is_repeated: Callable[[Finding], bool],
+        parted_by_substitutes: Mapping[int, Mapping[str, str]],
     ) -> None:
         self._case, self._allowances, self._is_known, self._is_repeated = case, allowances, is_known, is_repeated
         self._variables = Variables()
         self._parted: dict[str, str] = {}
         """The names whose state differs between the servers, each with the reason. "" is the state without a name."""
+        self._parted_by_substitutes = parted_by_substitutes
         self._excuse_for_a_stop = ""
+        self.parting_writes: list[tuple[Step, str]] = []
+        """The writes that had different effects on the two servers, each with the reason."""
         self.verdict = Verdict([], [], Counter(), Counter(), Counter())
 
     def add(self, target: Step, reference: Step | None) -> None:
@@ -235,6 +269,8 @@ class _Judge:
         has_failed = is_failure(ours.substitute) != is_failure(theirs)
         if bool(codes[0]) != bool(codes[1]) or has_failed or (target.api == "EndTxn" and len(bumps) > 1):
             self._part(target, NEEDS_LIVE_KAFKA)
+        for name, reason in self._parted_by_substitutes.get(target.number, {}).items():
+            self._parted.setdefault(name, reason)
 
     def _weigh(self, target: Step, reference: Step, found: list[Mismatch]) -> None:
         findings, reasons = [], set()
@@ -283,6 +319,7 @@ class _Judge:
 
     def _part(self, step: Step, reason: str) -> None:
         if _is_write(step):
+            self.parting_writes.append((step, reason))
             for name in (step.sent and step.sent.names) or ("",):
                 self._parted.setdefault(name, reason)
 
