@@ -186,18 +186,19 @@ class CaseRuns:
         self._causes.add(verdict.findings)
         self._matrix.add(ran.name, verdict)
         self._allowed += verdict.allowed
-        if NEEDS_LIVE_KAFKA in (ran.cut, *verdict.skipped, *verdict.not_counted) or _has_only_substitutes(ran):
+        if NEEDS_LIVE_KAFKA in (ran.cut, *verdict.skipped, *verdict.not_counted) or _has_uncompared_substitute(ran):
             self._needs_live_kafka.append(ran.name)
         if ran.broken:
             self._broken[ran.name] = ran.broken
 
 
-def _has_only_substitutes(ran: CaseResult) -> bool:
+def _has_uncompared_substitute(ran: CaseResult) -> bool:
     """Return whether some request was sent only as a substitute, although its API was compared in other steps."""
     steps = ran.all_steps[0]
     substitutes = {(step.api, step.request) for step in steps if getattr(step.outcome, "substitute", None) is not None}
     compared = {(step.api, step.request) for step in steps if not isinstance(step.outcome, Skipped)}
-    return not {api for api, _ in substitutes - compared}.isdisjoint(api for api, _ in compared)
+    compared_apis = {api for api, _ in compared}
+    return any(api in compared_apis for api, _ in substitutes - compared)
 
 
 def _is_there(pair: pairs.Pair) -> bool:

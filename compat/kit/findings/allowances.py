@@ -66,7 +66,6 @@ _STEPS: Final[Mapping[str, tuple[str, str]]] = {
     "random_requests.DescribeQuorum": (".*", INTERNALS),
     "pending_offsets.wrong_commits": ("another id", INTERNALS),  # whether two groups share a partition
     "transactions.offsets": ("with offsets", INTERNALS),
-    "groups.unknown_groups": ("a group twice", SETTINGS),  # the server's owner may have a group with that name
     "configs.broker_loggers": (".*", SETTINGS),
     "metadata.describe_topic_partitions": ("more than the server's limit.*|unknown between", SETTINGS),
 }

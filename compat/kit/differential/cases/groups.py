@@ -325,10 +325,10 @@ def unknown_groups(run: Run) -> None:
             run.ask(DeleteGroupsRequest, version, f"group {group!r}", groups_names=[group])
     for version in run.versions(DescribeGroupsRequest):
         run.ask(DescribeGroupsRequest, version, "no groups", groups=[])
-        run.ask(DescribeGroupsRequest, version, "a group twice", groups=["a", "a"])
+        run.ask(DescribeGroupsRequest, version, "a group twice", groups=[f"{run.plan.token}a"] * 2)
     for version in run.versions(DeleteGroupsRequest):
         run.ask(DeleteGroupsRequest, version, "no groups", groups_names=[])
-        run.ask(DeleteGroupsRequest, version, "a group twice", groups_names=["a", "a"])
+        run.ask(DeleteGroupsRequest, version, "a group twice", groups_names=[f"{run.plan.token}a"] * 2)
 
 
 @case
@@ -476,7 +476,7 @@ def pending_member(run: Run) -> None:
     run.ask(HeartbeatRequest, 4, "second: joining", group_id=group, generation_id=1, member_id=second.member_id)
     list_groups(run, "rebalancing", [group], 4, states_filter=["preparingrebalance "])
     first.start_join()
-    protocol = first.finish_join("joins again").protocol_name
+    protocol = getattr(first.finish_join("joins again"), "protocol_name", "range")
     second.finish_join("joins")
     second.start_sync(protocol_name=protocol)
     first.sync("assigns to both", protocol_name=protocol, assignments=_assignments(first, second))
@@ -595,7 +595,7 @@ def full_group(run: Run) -> None:
     # A rejection does not complete the rebalance, but a pending member's leave does. That avoids the rebalance timeout.
     remove_members(run, group, "a rejected and a pending member leave", late, pending)
     answers = [member.finish_join("joins", without_leader) for member in admitted]
-    run.record("JoinGroup", 9, "members in each response", sorted(len(answer.members) for answer in answers))
+    run.record("JoinGroup", 9, "members in each response", sorted(len(each.members) for each in answers if each))
     late.join("asks for a member id in the full group", member_id="")
     leader.heartbeat("was removed")
     describe_group(run, group, "full")
