@@ -29,6 +29,7 @@ If the function waits, or does long work in steps, it is a generator, and its re
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
+_SAVE_S: Final = 2.0
 _ALSO_RETRIED: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
 """Errors that are retried in addition to Kafka's retriable ones."""
 
@@ -91,6 +92,8 @@ class ControlledCluster:
         """The functions, with their arguments, to run inside every broker after it restarts."""
         self.on_reset: dict[Hashable, Callable[[ControlCall], Awaitable[None]]] = {}
         """Callbacks with which controls undo their own effects. A reset runs them first."""
+        self.before_end: dict[Hashable, Callable[[ControlledNode], Awaitable[None]]] = {}
+        """Callbacks that save what a running node has recorded, before the node is stopped or killed."""
         self.seed: Seed | None = None
         """The topics, records and schemas that the cluster was started with."""
         self.on_rules: Callable[[], None] = lambda: None
@@ -131,6 +134,9 @@ class ControlledCluster:
         """
         return function
 
+    def require_klamm(self, feature: str, reason: str) -> None:
+        """Raise ControlError if the engine is Apache Kafka, which lacks `feature` for this `reason`."""
+
     def new_call(self, timeout_s: float) -> ControlCall:
         return ControlCall(self, timeout_s)
 
@@ -158,6 +164,11 @@ class ControlledCluster:
         The node is recorded in `down`, so that its supervisor does not report the exit as a crash.
         """
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
+        if node.is_ready and node.serving.is_broker:
+            with contextlib.suppress(KafkaError, TimeoutError):  # the node has exited, or hangs
+                async with asyncio.timeout(_SAVE_S):
+                    for save in list(self.before_end.values()):
+                        await save(node)
         await (node.stop() if is_clean else node.kill())
 
     async def start_node(self, node: ControlledNode) -> None:

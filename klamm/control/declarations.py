@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack, cast, overload
 
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from datetime import timedelta
+    from datetime import datetime, timedelta
 
     from klamm.control import results
     from klamm.schemas.record_json import DecodedRecord
@@ -38,10 +38,27 @@ KeptKind: TypeAlias = Literal["users", "acls", "quotas", "settings"]
 Keep: TypeAlias = Collection[KeptKind] | Literal["all"]
 NodeAction: TypeAlias = Literal["kill", "stop", "start", "restart"]
 FaultAction: TypeAlias = Literal[
-    "error", "lose_request", "lose_response", "delay", "hold", "count", "drop", "close", "cut", "garble", "throttle"
-]
+    "error", "lose_request", "lose_response", "delay", "hold", "count", "drop", "close", "cut", "garble", "throttle",
+    "run",
+]  # fmt: skip
 Numbers: TypeAlias = int | str | Sequence[int | str]
 """A set of numbers, such as `3`, `[1, 3]`, `"2-4"` or `"5+"`."""
+RecordData: TypeAlias = object
+"""A key or value: bytes, a string, None, or anything else that JSON can express, such as a dict or a number."""
+RecordFields: TypeAlias = Mapping[str, Any]
+"""A record with the fields of `klamm produce --json`, such as `{"key": "a", "value": {"cents": 350}}`."""
+RecordHeaders: TypeAlias = Mapping[str, RecordData] | Sequence[tuple[str, RecordData]]
+"""Headers by name, or as (name, value) pairs if a name is repeated."""
+RecordFilter: TypeAlias = RecordFields | Callable[[Any], object]
+"""The fields that a record must have, such as `{"value": {"status": "paid"}}`, or a function that gets the record."""
+SchemaChoice: TypeAlias = str | int | Mapping[str, str | int]
+"""A registered schema: "latest", a subject, an id, or a selector such as `{"subject": "shop", "version": 2}`."""
+Timestamp: TypeAlias = "int | str | datetime"
+"""Milliseconds since the epoch, a datetime, or a string such as "2026-12-24T18:00:00Z"."""
+Position: TypeAlias = "int | str | datetime"
+"""A place in a partition: an offset, "earliest", "latest", or a time as a datetime or an ISO 8601 string."""
+TransactionState: TypeAlias = Literal["committed", "aborted", "open"]
+Decoding: TypeAlias = bool | Literal["json"]
 
 
 class RuleKeys(TypedDict, total=False):
@@ -69,6 +86,10 @@ class RuleKeys(TypedDict, total=False):
     bytes_per_s: int
     name: str
     optional: bool
+    follower: Numbers
+    method: str
+    path: str
+    control: str | Mapping[str, Any]
 
 
 class Declaration(NamedTuple):
@@ -179,6 +200,142 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
+    @control("topics", "topic")
+    def add_partitions(self, topic: str, total: int, *, timeout: Duration | None = None) -> results.CreatedTopic:
+        """Add partitions to a topic, and wait until they accept records.
+
+        Args:
+            topic: The topic's name.
+            total: The number of partitions that the topic has afterwards.
+
+        Example:
+            ```python
+            cluster.add_partitions("orders", total=12)
+            ```
+        """
+
+    @control("topics", "topic", deletes=True)
+    def delete_topic(self, topic: str, *, timeout: Duration | None = None) -> results.DeletedTopic:
+        """Delete a topic with its records.
+
+        Args:
+            topic: The topic's name.
+
+        Example:
+            ```python
+            cluster.delete_topic("orders")
+            ```
+        """
+
+    @control("topics", "topic", deletes=True)
+    def delete_records(
+        self, topic: str, partition: int | None = None, *, before: int | None = None, timeout: Duration | None = None
+    ) -> results.LogStarts:
+        """Delete the oldest records of a topic, as retention does.
+
+        Args:
+            topic: The topic's name.
+            partition: Delete only in this partition.
+            before: The first offset to keep. By default, all records are deleted.
+
+        Example:
+            ```python
+            cluster.delete_records("orders", 0, before=100)
+            ```
+        """
+
+    @control("producing", "topic", is_cancellable=False)
+    def produce(
+        self,
+        topic: str,
+        value: RecordData | None = None,
+        *,
+        key: RecordData | None = None,
+        headers: RecordHeaders | None = None,
+        partition: int | None = None,
+        timestamp: Timestamp | None = None,
+        values: Iterable[RecordData] | None = None,
+        records: Iterable[RecordFields] | None = None,
+        key_schema: SchemaChoice | None = None,
+        value_schema: SchemaChoice | None = None,
+        serialize: bool = True,
+        transaction: TransactionState | None = None,
+        gap: int = 0,
+        timeout: Duration | None = None,
+    ) -> results.Produced:
+        """Write records to a topic. Fault rules do not apply.
+
+        A missing topic is created if the cluster creates topics automatically.
+
+        Args:
+            topic: The topic's name.
+            value: The value of a single record. Bytes and strings are written as they are, None is a tombstone, and
+                anything else is written as JSON.
+            key: The key, in the same forms as a value.
+            headers: The headers, by name.
+            partition: The partition. By default, the key selects it as in the Java client, and records without a key
+                go to the first partition.
+            timestamp: The timestamp. The default is now.
+            values: Instead of `value`, the values of several records.
+            records: Instead of `value`, several records that each have their own fields, such as `key` and `value`.
+                The other arguments are the defaults for those fields.
+            key_schema: Serialize the key with this schema of the Schema Registry.
+            value_schema: Serialize the value with this schema of the Schema Registry.
+            serialize: If false, write the value unchanged after the id of `value_schema`, so that it need not match
+                the schema.
+            transaction: Write the records in a transaction, and leave it in this state. The marker of a committed or
+                aborted transaction takes the last offset. `end_transaction` ends an open one.
+            gap: Skip this many offsets before the first record in each partition, as if compaction had removed
+                records there. This is not available with Apache Kafka as the engine.
+
+        Example:
+            ```python
+            cluster.produce("orders", {"item": "tea"}, key="alice")
+            cluster.produce("orders", values=["milk", "rice"], transaction="aborted")
+            ```
+        """
+
+    @control("transactions", "transactional_id", is_cancellable=False)
+    def end_transaction(
+        self, transactional_id: str, *, commit: bool = True, timeout: Duration | None = None
+    ) -> results.EndedTransaction:
+        """Commit or abort a transaction that `produce` has left open.
+
+        Args:
+            transactional_id: The `transactional_id` in the result of `produce`.
+            commit: If false, abort the transaction.
+
+        Example:
+            ```python
+            pending = cluster.produce("orders", "tea", transaction="open")
+            cluster.end_transaction(pending["transactional_id"], commit=False)
+            ```
+        """
+
+    @control("positions", "group")
+    def seek(
+        self,
+        group: str,
+        topic: str | None = None,
+        partition: int | None = None,
+        *,
+        to: Position,
+        timeout: Duration | None = None,
+    ) -> results.GroupOffsets:
+        """Set the committed offsets of a group that has no members. A missing group is created.
+
+        Args:
+            group: The group id.
+            topic: The topic. By default, all topics in which the group has offsets are changed.
+            partition: Change only this partition of `topic`.
+            to: The new position. An offset is committed as it is, even if it lies outside the log.
+
+        Example:
+            ```python
+            cluster.seek("billing", "orders", to="earliest")
+            ```
+        """
+
     @overload
     def wait(
         self, *, group: str, members: int | None = None, topic: str | None = None, timeout: Duration | None = None
@@ -241,28 +398,92 @@ class Controls(ABC, Generic[FaultHandle]):
         partition: int | None = None,
         *,
         decode: Literal[False] = False,
+        count: int | None = None,
+        where: RecordFields | Callable[[results.Record], object] | None = None,
         timeout: Duration | None = None,
     ) -> list[results.Record]: ...
 
     @overload
     def records(
-        self, topic: str, partition: int | None = None, *, decode: Literal[True], timeout: Duration | None = None
+        self,
+        topic: str,
+        partition: int | None = None,
+        *,
+        decode: Literal[True, "json"],
+        count: int | None = None,
+        where: RecordFields | Callable[[DecodedRecord], object] | None = None,
+        timeout: Duration | None = None,
     ) -> list[DecodedRecord]: ...
 
     @control("records", "topic")
     def records(
-        self, topic: str, partition: int | None = None, *, decode: bool = False, timeout: Duration | None = None
+        self,
+        topic: str,
+        partition: int | None = None,
+        *,
+        decode: Decoding = False,
+        count: int | None = None,
+        where: RecordFilter | None = None,
+        timeout: Duration | None = None,
     ) -> list[results.Record] | list[DecodedRecord]:
         """List the committed records of a topic, ordered by partition and offset.
 
         Args:
             topic: The topic's name.
             partition: List only this partition.
-            decode: Decode the keys and values that have a schema. This needs the Schema Registry.
+            decode: If true, decode the keys and values that have a schema, which needs the Schema Registry. "json" also
+                decodes plain JSON, and works without the registry.
+            count: Wait until there are at least this many records. The default is 1 with `where`, and otherwise 0.
+            where: List only the records that have these fields. In Python, it can also be a predicate.
 
         Example:
             ```python
-            assert [record.value for record in cluster.records("invoices")] == [b"paid"]
+            assert [record.value for record in cluster.records("invoices", count=1)] == [b"paid"]
+            cluster.records("invoices", decode="json", where=lambda record: record.value["cents"] > 100)
+            ```
+        """
+
+    @control("positions", "group")
+    def offsets(self, group: str, topic: str | None = None, *, timeout: Duration | None = None) -> results.GroupOffsets:
+        """Show a group's committed offset and lag in each partition.
+
+        Args:
+            group: The group id.
+            topic: Show only this topic. By default, all topics that the group reads are shown.
+
+        Example:
+            ```python
+            assert cluster.offsets("billing")["partitions"][0]["offset"] == 3
+            ```
+        """
+
+    @control("requests.listing", "api")
+    def requests(
+        self,
+        api: str | None = None,
+        *,
+        topic: str | None = None,
+        group: str | None = None,
+        client_id: str | None = None,
+        node: int | None = None,
+        since: int | None = None,
+        timeout: Duration | None = None,
+    ) -> results.RequestLog:
+        """List what clients have sent since the last reset, and what they got back, oldest first.
+
+        The log is bounded, and contains neither secrets nor the keys and values of records.
+
+        Args:
+            api: An API name or a pattern, such as "Produce" or "*Commit". Separate several with a vertical bar.
+            topic: List only the requests that name a topic with this name or pattern.
+            group: List only the requests that name a group with this id or pattern.
+            client_id: List only the requests with this client id or pattern.
+            node: List only the requests to this broker.
+            since: Omit the requests that arrived before this time, in milliseconds since the epoch.
+
+        Example:
+            ```python
+            assert {each["request"]["acks"] for each in cluster.requests("Produce", topic="orders")} == {-1}
             ```
         """
 
@@ -281,15 +502,29 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @control("report")
     def report(self, since: int | None = None, *, timeout: Duration | None = None) -> results.Report:
-        """Show the latest requests with errors, group events, warnings and fault rules.
+        """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 
         Args:
-            since: Omit what happened before this time, in milliseconds since the epoch. By default, the report
-                begins at the last reset.
+            since: Omit what happened before this time, in milliseconds since the epoch. By default, the timeline
+                begins at startup, and the rest of the report at the last reset.
 
         Example:
             ```python
             print(cluster.report()["text"])
+            ```
+        """
+
+    @control("reporting.timeline", "text")
+    def note(self, text: str, *, is_cause: bool = False, timeout: Duration | None = None) -> results.TimelineEntry:
+        """Add a line to the report's timeline.
+
+        Args:
+            text: What has happened.
+            is_cause: Also list the line among the likely causes of a failure.
+
+        Example:
+            ```python
+            cluster.note("the database goes down")
             ```
         """
 
@@ -411,6 +646,60 @@ class Controls(ABC, Generic[FaultHandle]):
         Example:
             ```python
             cluster.node(2, "kill")
+            ```
+        """
+
+    @control("nodes", is_cancellable=False)
+    def outage(self, *, clean: bool = False, timeout: Duration | None = None) -> results.ChangedNodes:
+        """Kill all nodes at once. They keep their data and ports.
+
+        Args:
+            clean: Stop the nodes as SIGTERM does, instead of killing them.
+
+        Example:
+            ```python
+            cluster.outage()
+            ```
+        """
+
+    @control("nodes", is_cancellable=False)
+    def end_outage(self, *, timeout: Duration | None = 30) -> results.ChangedNodes:
+        """Start all nodes that are not running, and wait until every partition has a leader again.
+
+        Example:
+            ```python
+            cluster.end_outage()
+            ```
+        """
+
+    @control("logins", "user")
+    def expire_sessions(
+        self, user: str = "*", *, client_id: str = "*", timeout: Duration | None = None
+    ) -> results.ExpiredSessions:
+        """Make SASL sessions expire now, so that their clients must authenticate again.
+
+        Args:
+            user: Expire only the sessions of the users whose name matches this pattern.
+            client_id: Expire only the sessions whose client id matches this pattern.
+
+        Example:
+            ```python
+            cluster.expire_sessions("alice")
+            ```
+        """
+
+    @control("logins", "user")
+    def expire_tokens(self, user: str = "*", *, timeout: Duration | None = None) -> results.ExpiredTokens:
+        """Make the existing OAuth and delegation tokens expire now, together with their sessions.
+
+        A client can authenticate again only with a new token.
+
+        Args:
+            user: Expire only the tokens of the users whose name matches this pattern.
+
+        Example:
+            ```python
+            cluster.expire_tokens()
             ```
         """
 

@@ -26,6 +26,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import ANONYMOUS
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN, Work, waited
+from klamm.schemas.record_json import LENIENT, as_json
 from klamm.server.config.authorizer_settings import authorizer_settings
 from klamm.server.config.listener_settings import ListenerSettings
 from klamm.server.config.sources.client_listener import advertised_host
@@ -36,7 +37,7 @@ from klamm.system.tcp import LOOPBACK_HOSTS
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from klamm.control.call import ControlledCluster
     from klamm.control.node_context import NodeContext
@@ -127,24 +128,27 @@ class ControlPort:
             if request.method != "POST" and name in CONTROLS:
                 return _not_allowed("controls take POST", "POST")
             result = await run_control(self._cluster, name, _arguments(request))
-            return await self._records(result) if name == "records" else _json(200, result)
+            if name == "records":
+                return await self._array(map(_record_json, result))
+            if name == "requests":
+                around = b'{"dropped": %d, "requests": ' % result.dropped, b"}"
+                return await self._array((json.dumps(each).encode() for each in result), *around)
+            return _json(200, result)
         except ControlError as error:
             return _error(error)
 
-    async def _records(self, records: list[Record | DecodedRecord]) -> Response:
-        """Encode records as a JSON array, pausing regularly so that the event loop is not blocked."""
-        from klamm.schemas.record_json import as_json
-
+    async def _array(self, items: Iterable[bytes], before: bytes = b"", after: bytes = b"") -> Response:
+        """Join lazily encoded items into a JSON array, pausing regularly so that the event loop is not blocked."""
         clock, pieces = self._cluster.clock, []
         pause_ms = clock.monotonic_ms() + MS_PER_TURN
-        for each in records:
-            pieces.append(json.dumps(as_json(*each)).encode() if isinstance(each, Record) else each.to_json(" "))
+        for each in items:
+            pieces.append(each)
             if clock.monotonic_ms() > pause_ms:
                 turn = Reply[None]()
                 clock.call_soon(partial(turn.resolve, None))
                 await turn
                 pause_ms = clock.monotonic_ms() + MS_PER_TURN
-        return Response(200, b"[%s]\n" % b", ".join(pieces), "application/json")
+        return Response(200, b"%s[%s]%s\n" % (before, b", ".join(pieces), after), "application/json")
 
     async def _refusal(self, request: Request) -> Response | None:
         credentials = request.headers.get("authorization", ""), request.certificate
@@ -172,10 +176,14 @@ def _refuse_pages(request: Request, following: Handler) -> Response | Reply[Resp
     return following(request)
 
 
+def _record_json(record: Record | DecodedRecord) -> bytes:
+    return json.dumps(as_json(*record)).encode() if isinstance(record, Record) else record.to_json(" ")
+
+
 def _arguments(request: Request) -> dict[str, Any]:
     """Return the control's arguments from the JSON body and the query string. The body takes precedence."""
     try:
-        arguments = json.loads(decode_text(request.body, "the body")) if request.body.strip() else {}
+        arguments = LENIENT.decode(decode_text(request.body, "the body")) if request.body.strip() else {}
     except (ValueError, RecursionError) as error:
         raise ControlError(BAD_ARGUMENT, f"the body is not JSON: {error}") from None
     if not isinstance(arguments, dict):

@@ -1,8 +1,8 @@
-"""The results of controls. All but `Record` are plain dictionaries, with the same keys as the JSON over HTTP."""
+"""The results of controls. Apart from `Record` and `RequestLog`, they are dictionaries like the JSON over HTTP."""
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 from klamm.tuples import NamedTuple
 
@@ -28,10 +28,53 @@ class Deletion(TypedDict):
 
 
 class CreatedTopic(TypedDict):
-    """The name and partition count of a new topic."""
+    """A topic's name and partition count."""
 
     topic: str
     partitions: int
+
+
+class DeletedTopic(TypedDict):
+    """The name of the deleted topic."""
+
+    topic: str
+
+
+class LogStart(TypedDict):
+    """The first offset that a partition still has."""
+
+    partition: int
+    offset: int
+
+
+class LogStarts(TypedDict):
+    """Where the partitions begin after records have been deleted."""
+
+    topic: str
+    partitions: list[LogStart]
+
+
+class WrittenRecord(TypedDict):
+    """Where a record was written. `timestamp` is in milliseconds since the epoch."""
+
+    partition: int
+    offset: int
+    timestamp: int
+
+
+class Produced(TypedDict):
+    """The written records, in the order given. `transactional_id` is empty if there was no transaction."""
+
+    topic: str
+    records: list[WrittenRecord]
+    transactional_id: str
+
+
+class EndedTransaction(TypedDict):
+    """Whether the transaction is now "committed" or "aborted"."""
+
+    transactional_id: str
+    state: str
 
 
 class Member(TypedDict):
@@ -75,6 +118,51 @@ class GroupLag(TypedDict):
     group: str
     lag: int
     partitions: list[PartitionLag]
+
+
+class PartitionOffset(PartitionLag):
+    """A group's position in one partition. `end` is the offset that the partition's next record will get."""
+
+    end: int
+
+
+class GroupOffsets(TypedDict):
+    """A group's committed offsets, and the number of records that follow them, in total and by partition."""
+
+    group: str
+    lag: int
+    partitions: list[PartitionOffset]
+
+
+class LoggedRequest(TypedDict):
+    """A client's request, with its response.
+
+    The times are in milliseconds since the epoch, with fractions. `request` and `response` have the fields of Kafka's
+    protocol in snake case. `response` and `response_time` are None if no response has been sent. `errors` has the names
+    of the response's error codes.
+    """
+
+    time: float
+    response_time: float | None
+    node: int
+    connection: int
+    client_id: str | None
+    api: str
+    version: int
+    topics: list[str]
+    groups: list[str]
+    errors: list[str]
+    request: dict[str, Any]
+    response: dict[str, Any] | None
+
+
+class RequestLog(list[LoggedRequest]):
+    """A list of `LoggedRequest`. `dropped` counts the older requests that may have matched, but are no longer kept.
+
+    Over HTTP, it is an object with the keys `requests` and `dropped`.
+    """
+
+    dropped: int = 0
 
 
 class RecordCount(TypedDict):
@@ -140,12 +228,37 @@ class ReportEntry(TypedDict):
     group: NotRequired[str]
 
 
+class TimelineEntry(TypedDict):
+    """One line of a report's timeline. `time` is in milliseconds since the epoch."""
+
+    time: int
+    kind: Literal["control", "fault", "group", "note"]
+    text: str
+
+
+class TopicSummary(TypedDict):
+    """A topic and its committed records. `is_automatic` says whether it was created because a client has used it."""
+
+    topic: str
+    partitions: int
+    records: int
+    is_automatic: bool
+
+
+class GroupSummary(GroupOffsets):
+    """A group's state, such as "Stable" or "Empty", with its number of members and its positions."""
+
+    state: str
+    members: int
+
+
 class Report(TypedDict):
-    """The recent errors, group events, warnings and fault rules of the brokers.
+    """What the cluster knows about a failed test. `text` has all of it, formatted for people."""
 
-    `text` has all of them, formatted for people.
-    """
-
+    causes: list[str]
+    timeline: list[TimelineEntry]
+    topics: list[TopicSummary]
+    groups: list[GroupSummary]
     errors: list[ReportEntry]
     events: list[ReportEntry]
     warnings: list[ReportEntry]
@@ -184,6 +297,24 @@ class NodeState(TypedDict):
     is_running: bool
 
 
+class ChangedNodes(TypedDict):
+    """The ids of the nodes that were stopped or started."""
+
+    nodes: list[int]
+
+
+class ExpiredSessions(TypedDict):
+    """The number of SASL sessions that have expired."""
+
+    sessions: int
+
+
+class ExpiredTokens(ExpiredSessions):
+    """The numbers of SASL sessions and delegation tokens that have expired. OAuth tokens cannot be counted."""
+
+    delegation_tokens: int
+
+
 class Advanced(TypedDict):
     """What has expired during `advance`, and how many members were kept because they are alive."""
 
@@ -191,6 +322,7 @@ class Advanced(TypedDict):
     kept_members: int
     aborted_transactions: int
     deleted_records: int
+    expired_offsets: int
 
 
 class SnapshotId(TypedDict):

@@ -56,10 +56,13 @@ class ControlledKafka(ControlledCluster):
 
     def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         if name in UNSUPPORTED:
-            raise ControlError(NOT_OFFERED, f"{name} is not offered with Kafka: {UNSUPPORTED[name]}")
+            self.require_klamm(name, UNSUPPORTED[name])
         if name == "fault" and self.is_encrypted:
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
         return reset if name == "reset" else function
+
+    def require_klamm(self, feature: str, reason: str) -> None:
+        raise ControlError(NOT_OFFERED, f"{feature} is not offered with Kafka: {reason}")
 
     def new_call(self, timeout_s: float) -> ControlCall:
         return _KafkaCall(self, timeout_s)

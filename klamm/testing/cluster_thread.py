@@ -129,12 +129,16 @@ class ClusterThread:
 
     def stop_node(self, node_id: int) -> None:
         try:
-            self._call(asyncio.wait_for(self._node(node_id).stop(), self._timeout_s))
+            self._call(asyncio.wait_for(self._end_node(node_id, is_clean=True), self._timeout_s))
         except TimeoutError:
             self.kill_node(node_id)
 
     def kill_node(self, node_id: int) -> None:
-        self._call(self._node(node_id).kill())
+        self._call(self._end_node(node_id, is_clean=False))
+
+    def _end_node(self, node_id: int, *, is_clean: bool) -> Coroutine[Any, Any, None]:
+        node = self._node(node_id)
+        return self._controlled.end_node(node, is_clean=is_clean)
 
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
         """Run a control, and return its result. Raises ControlError."""

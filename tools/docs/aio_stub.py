@@ -18,11 +18,25 @@ _HEADER: Final = """\
 # ruff: noqa: E501
 # fmt: off
 
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Iterable
 from typing import Any, Literal, Unpack, overload
 
 from klamm.control import results
-from klamm.control.declarations import Duration, FaultAction, Keep, NodeAction, RuleKeys, Settings
+from klamm.control.declarations import (
+    Duration,
+    FaultAction,
+    Keep,
+    NodeAction,
+    Position,
+    RecordData,
+    RecordFields,
+    RecordHeaders,
+    RuleKeys,
+    SchemaChoice,
+    Settings,
+    Timestamp,
+    TransactionState,
+)
 from klamm.schemas.record_json import DecodedRecord
 from klamm.testing.faults import Fault
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final, get_args
 
 from klamm.control import results
-from klamm.control.declarations import CONTROLS, Declaration, FaultAction, NodeAction
+from klamm.control.declarations import CONTROLS, Declaration, FaultAction, NodeAction, TransactionState
 from klamm.engine.controlled_cluster import UNSUPPORTED
 from tools.docs.markdown import document, paragraph, table
 
@@ -23,9 +23,9 @@ running nodes. For an introduction, see [Waiting and inspecting](../guides/contr
 | a shell | `klamm control expel billing`, or `klamm control expel group=billing` |
 | any language | `POST /control/expel` with `{"group": "billing"}` |
 
-Every control also takes a `timeout`. The default is 10 seconds, but 30 seconds for `reset` and `create_topic` in Python
-and for all controls on Apache Kafka. A duration is a number of seconds, a `timedelta`, or a string such as `"250ms"`,
-`"1h30m"` or `"8d"`."""
+Every control also takes a `timeout`. The default is 10 seconds, but 30 seconds for `reset`, `create_topic` and
+`end_outage` in Python, and for all controls on Apache Kafka. A duration is a number of seconds, a `timedelta`, or a
+string such as `"250ms"`, `"1h30m"` or `"8d"`."""
 
 
 def _one_of(kind: object) -> str:
@@ -43,6 +43,16 @@ _TYPES: Final = {
     "FaultAction": _one_of(FaultAction),
     "FaultHandle | int": "rule id, or a `Fault`",
     "results.SnapshotId | int": "snapshot id",
+    "RecordData": "bytes, string or JSON value",
+    "Iterable[RecordData]": "list",
+    "Iterable[RecordFields]": "list of mappings",
+    "RecordHeaders": "mapping, or list of pairs",
+    "RecordFilter": "mapping or function",
+    "SchemaChoice": "[schema selector](../guides/schemas.md#choosing-a-schema)",
+    "Timestamp": "milliseconds, datetime or ISO 8601 string",
+    "Position": 'offset, `"earliest"`, `"latest"`, datetime or ISO 8601 string',
+    "TransactionState": _one_of(TransactionState),
+    "Decoding": 'boolean or `"json"`',
     "Unpack[RuleKeys]": "[rule keys](fault-rules.md)",
 }
 """How the page names each annotation."""

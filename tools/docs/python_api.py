@@ -34,6 +34,15 @@ _TYPES: Final = (
     "FaultHandle",
     "RuleKeys",
     "Numbers",
+    "RecordData",
+    "RecordFields",
+    "RecordHeaders",
+    "RecordFilter",
+    "SchemaChoice",
+    "Timestamp",
+    "Position",
+    "TransactionState",
+    "Decoding",
 )
 _KAFKA_ERRORS: Final = ("klamm.kproto.errors.KafkaError", "klamm.kproto.errors.ProtocolError")
 _PROTOCOL: Final = ("klamm.testing.wire.WireClient", "klamm.kproto.catalog.message_class")
