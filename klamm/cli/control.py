@@ -6,7 +6,7 @@ import argparse
 import json
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -14,6 +14,7 @@ from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE, open_client, parse_bootstrap, report
 from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
+from klamm.control.command_line import parse_arguments
 from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import TIMEOUT_S, describe
 from klamm.control.errors import BAD_ARGUMENT, ControlError
@@ -114,29 +115,6 @@ def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str
         if deletes:
             raise ValueError(f"cannot get the cluster id from ${SERVER_VARIABLE} ({error}); {way_out}") from None
         return {}  # a control such as `node start` must work while the brokers are down
-
-
-def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
-    """Parse the words after the control's name, such as `orders partitions=3` or `--timeout 5`. Raises ValueError."""
-    arguments: dict[str, Any] = {}
-    remaining = list(words)
-    while remaining:
-        word = remaining.pop(0)
-        key, equals, value = word.removeprefix("--").partition("=")
-        if word.startswith("--") and not equals:
-            if not remaining:
-                raise ValueError(f"{word} needs a value")
-            value = remaining.pop(0)
-        elif not equals:
-            key, value = CONTROLS[name].first, word
-            if not key or key in arguments:
-                raise ValueError(f"{word!r} must have the form NAME=VALUE")
-        key = key.replace("-", "_")
-        if key == "config":
-            arguments.setdefault(key, {}).update([value.partition("=")[::2]])
-        else:
-            arguments[key] = value
-    return arguments
 
 
 def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any, str]:
