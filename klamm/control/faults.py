@@ -11,14 +11,12 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
-from collections import Counter
-from collections.abc import Sequence
-from datetime import timedelta
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
 from klamm.control import results
-from klamm.control.arguments import duration_ms
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
@@ -26,8 +24,9 @@ from klamm.control.node_context import NodeContext, per_engine
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
-from klamm.faults.rules import Rule, RuleError
+from klamm.faults.rules import Rule, RuleError, StartupRule
 from klamm.kproto.errors import KafkaError
+from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
@@ -39,6 +38,7 @@ _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000
 """The maximum number of removed fault rules whose counts are still kept."""
 _SHOWN_MAX: Final = 10
+_HITS_MAX: Final = 300
 _POLL_MS: Final = 10
 _RESTART_MS: Final = 500
 
@@ -55,8 +55,6 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
     If `times` is not given, the rule applies once. The exceptions are a rule with `nth` and a `count` rule, which have
     no limit.
     """
-    if isinstance(delay := keys.get("ms"), timedelta) or (isinstance(delay, str) and delay.strip()[-1:].isalpha()):
-        keys["ms"] = duration_ms("ms", delay)  # a plain number is already in milliseconds
     try:
         rule = rules.checked_rule({"do": do, **keys})
     except RuleError as error:
@@ -108,11 +106,11 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
     return await call.retry(attempt)
 
 
-async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
+async def adopt(cluster: ControlledCluster, given: Sequence[StartupRule]) -> None:
     """Take over the fault rules given at startup, and count them cluster-wide from now on. Their ids start at 1."""
     ledger = cluster.singleton(FaultLedger)
-    ledger.startup_rules = texts
-    for rule in rules.broker_rules(texts):
+    ledger.startup_rules = given
+    for rule in rules.broker_rules(given):
         ledger.add(rule)
     for counts in await cluster.run_on_running_brokers(_rule_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
@@ -123,16 +121,17 @@ async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
 class FaultLedger:
     """The fault rules of a cluster, with their cluster-wide counts.
 
-    `active` has the current rules in matching order. `startup_rules` has the rule strings given at startup.
+    `active` has the current rules in matching order. `startup_rules` has the rules as they were given at startup.
     """
 
     def __init__(self) -> None:
         self.active: list[Rule] = []
-        self.startup_rules: Sequence[str] = ()
+        self.startup_rules: Sequence[StartupRule] = ()
         self.known: dict[int, Rule] = {}
         """All rules by id, including removed ones."""
         self._earlier_hits = Counter[int]()
         """How often each of the rules given at startup was applied before the last reset, by rule id."""
+        self._hits = deque[dict[str, Any]](maxlen=_HITS_MAX)
         self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
@@ -140,7 +139,7 @@ class FaultLedger:
         """The task that counts the matching requests of each broker in a child process, by node id."""
 
     def add(self, rule: Rule, rule_id: int | None = None) -> None:
-        rule.id = rule_id or next(self._ids)
+        rule.id, rule.owner = rule_id or next(self._ids), self
         rule.seed_from(SystemEntropy())
         self.active.append(rule)
         self.known[rule.id] = rule
@@ -156,6 +155,16 @@ class FaultLedger:
         if rule_id not in self.known:
             raise ControlError(NOT_FOUND, f"there is no fault rule {rule_id}")
         return self.known[rule_id]
+
+    def note_hit(self, rule: Rule, request: str) -> None:
+        self._hits.append({"time": StoppedClock().time_ms(), "text": f"fault {rule.id} ({rule.name}) hit {request}"})
+
+    async def hits(self, cluster: ControlledCluster) -> list[dict[str, Any]]:
+        """Return the `time` and `text` of the latest hits, oldest first. Rules that only count are omitted.
+
+        The ledger records a hit before the fault takes effect, so the hits survive resets and killed nodes.
+        """
+        return [dict(each) for each in self._hits]
 
     async def remove(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> None:
         await self.collect_misses(cluster, chosen)
@@ -205,10 +214,10 @@ class FaultLedger:
                 cluster.clock.call_later(_POLL_MS, partial(pause.resolve, None))
                 await pause
 
-    def _decide(self, matched: _Candidates) -> _Decision:
+    def _decide(self, matched: _Matched) -> _Decision:
         active = {rule.id: rule for rule in self.active}
-        candidates = [Candidate(active[rule_id], items) for rule_id, items in matched if rule_id in active]
-        applied = [(rule.id, items) for rule, items in decide(candidates)]
+        candidates = [Candidate(active[rule_id], items) for rule_id, items in matched.candidates if rule_id in active]
+        applied = [(rule.id, items) for rule, items in decide(candidates, lambda: matched.request)]
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
     async def collect_misses(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
@@ -263,6 +272,13 @@ class FaultLedger:
 # -- inside a broker --
 
 
+class _Matched(NamedTuple):
+    """The rules that match one request, and a description of that request."""
+
+    candidates: _Candidates
+    request: str
+
+
 class _Decision(NamedTuple):
     """The ledger's decision about one request: the rules to apply, and the ids of rules that are now used up."""
 
@@ -276,16 +292,19 @@ class _Undecided:
     """
 
     def __init__(self, _: object) -> None:
-        self.unsent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
-        self.sent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
+        self.unsent: list[tuple[list[Candidate], str, Reply[list[Candidate]]]] = []
+        self.sent: list[tuple[list[Candidate], str, Reply[list[Candidate]]]] = []
         self.arrival = Reply[None]()
         self.used_up: set[int] = set()
 
-    def decide(self, candidates: list[Candidate]) -> list[Candidate] | Reply[list[Candidate]]:
+    def decide(
+        self, candidates: list[Candidate], describe: Callable[[], str]
+    ) -> list[Candidate] | Reply[list[Candidate]]:
         if all(rule.id in self.used_up for rule, _ in candidates):
             return []
         reply = Reply[list[Candidate]]()
-        self.unsent.append((candidates, reply))
+        only_counts = all(rule.do == rules.COUNT for rule, _ in candidates)
+        self.unsent.append((candidates, "" if only_counts else describe(), reply))
         self.arrival.resolve(None)
         return reply
 
@@ -308,23 +327,25 @@ def _install_rules(context: NodeContext, active: Sequence[Rule], owner_pid: int)
     return is_child
 
 
-def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
+def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Matched]]:
     """Apply the ledger's `decisions` to the requests that the previous call returned.
 
     Then wait until further requests match a rule, and return the matching rules of each request.
     """
     undecided = context.singleton(_Undecided)
-    for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
+    for (candidates, _, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
         by_id = {rule.id: rule for rule, _ in candidates}
         undecided.used_up.update(used_up)
         reply.resolve([Candidate(by_id[rule_id], items) for rule_id, items in applied])
-    for _, reply in undecided.sent[len(decisions) :]:  # counting has failed, so no rule applies
+    for _, _, reply in undecided.sent[len(decisions) :]:  # counting has failed, so no rule applies
         reply.resolve([])
     if not undecided.unsent:
         undecided.arrival = Reply()
         yield undecided.arrival
     undecided.sent, undecided.unsent = undecided.unsent, []
-    return [[(rule.id, items) for rule, items in candidates] for candidates, _ in undecided.sent]
+    return [
+        _Matched([(rule.id, items) for rule, items in candidates], request) for candidates, request, _ in undecided.sent
+    ]
 
 
 @per_engine(lambda engine: engine.rule_counts)

@@ -6,12 +6,12 @@ shared by all brokers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.faults import rules
 from klamm.faults.item_errors import SENT_WITHOUT_ITEMS, ItemErrors, failing_items
-from klamm.faults.items import Item, items_of
+from klamm.faults.items import Item, items_of, items_text
 from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
 from klamm.kproto.errors import name_of
@@ -68,11 +68,11 @@ class RuleMatch(NamedTuple):
     """Whether `request` was modified to restore a share session, and must replace what the client sent."""
 
 
-def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
+def decide(candidates: Iterable[Candidate], describe: Callable[[], str] = str) -> list[Candidate]:
     """Count the request as a match of each candidate rule, and return the candidates whose fault is to be injected.
 
     Normally only the first eligible rule applies. If that rule fails only some items, later rules can fail the
-    remaining items.
+    remaining items. The callback `describe` returns a description of the request, for the rules' owner.
     """
     applied: list[Candidate] = []
     for rule, items in candidates:
@@ -82,7 +82,15 @@ def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
             is_free = bool(items)
         if rule.count(is_free=is_free) and rule.do != rules.COUNT:
             applied.append(Candidate(rule, items))
+            if rule.owner is not None:
+                rule.owner.note_hit(rule, describe())
     return applied
+
+
+def request_text(api_key: int, version: int, client_id: str | None, node_id: int, items: Iterable[Item] = ()) -> str:
+    """Describe a request, as in `Produce v12 from billing at node 1: orders[0]`."""
+    name, named = apis.APIS[api_key].name if api_key in apis.APIS else f"API {api_key}", items_text(items)
+    return f"{name} v{version} from {client_id} at node {node_id}{named and ': '}{named}"
 
 
 class RuleSet:
@@ -125,6 +133,13 @@ class RuleSet:
             else:
                 match.missed.append(rule)
         return match
+
+    def describe(self, request: MatchedRequest, node_id: int, match: RuleMatch) -> str:
+        """Describe a matched request with its items."""
+        items = match.items
+        if not items and (message := request.decoded_request()) is not None:
+            items = items_of(message, self._names)
+        return request_text(request.api_key, request.version, request.client_id, node_id, items)
 
     def item_errors(
         self, connection_id: int, match: RuleMatch, version: int, applied: Sequence[Candidate]

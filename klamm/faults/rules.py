@@ -10,13 +10,15 @@ import logging
 import math
 import re
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
 from klamm.faults.reach import never_matches
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.runtime.entropy import SeededEntropy
+from klamm.system.durations import DURATIONS, parse_duration_ms
 
 if TYPE_CHECKING:
     from klamm.faults.items import Item
@@ -65,9 +67,19 @@ _CLIENT_ERROR_NAMES: Final = {
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
 
+StartupRule: TypeAlias = str | Mapping[str, Any]
+"""A rule as a string such as "api=Produce,do=hold", or as a mapping with the arguments of the `fault` control."""
+
 
 class RuleError(ValueError):
     """An invalid rule."""
+
+
+class RuleOwner(Protocol):
+    """The part of a cluster's controls that a rule reports to."""
+
+    def note_hit(self, rule: Rule, request: str) -> None:
+        """Record that `rule` applies to a request. `request` describes that request."""
 
 
 class Ranges:
@@ -102,6 +114,7 @@ class Rule:
     - `id` identifies the rule in a cluster's control API.
     - If `is_optional` is set, a test does not fail when the rule never applies.
     - If `fails_whole` is set, the error is for the whole request, not only for the matching items.
+    - `owner` is None unless the rule belongs to a cluster's controls. A pickled copy has no owner.
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
@@ -139,6 +152,10 @@ class Rule:
         self.is_optional = _choice(settings, "optional", (*_TRUE, *_FALSE), "false") in _TRUE
         self.name = str(settings.get("name") or self._description(settings))
         self.id = self.matched = self.applied = 0
+        self.owner: RuleOwner | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "owner": None}
 
     @staticmethod
     def _description(settings: Mapping[str, Any]) -> str:
@@ -298,17 +315,42 @@ def parse_rule(text: str) -> Rule:
     return Rule(settings)
 
 
-def broker_rules(texts: Iterable[str], *, can_release: bool = True) -> list[Rule]:
-    """Parse command-line fault rules for a broker.
+def broker_rules(given: Iterable[StartupRule], *, can_release: bool = True) -> list[Rule]:
+    """Parse the fault rules that a broker starts with. A mapping is validated as strictly as in `checked_rule`.
 
     Raises RuleError if a rule is invalid, or if only `klamm proxy` supports it.
     """
-    rules = [parse_rule(text) for text in texts]
+    rules = [_startup_rule(each) for each in given]
     for rule in rules:
         _check_for_broker(rule)
         if rule.do == HOLD and not can_release:
             raise RuleError("do=hold needs --control, whose `clear` releases what it holds, or klamm proxy")
     return rules
+
+
+def _startup_rule(given: object) -> Rule:
+    if isinstance(given, str):
+        return parse_rule(given)
+    if not isinstance(given, Mapping):
+        raise RuleError(f"a fault rule must be a string or a mapping, not {given!r:.80}")
+    return checked_rule({str(key): value for key, value in given.items() if value is not None})
+
+
+def as_json(given: StartupRule) -> StartupRule:
+    """Return a valid startup rule in a form that JSON can express, for a node in a child process."""
+    if isinstance(given, str):
+        return given
+    return _with_milliseconds({key: value for key, value in given.items() if value is not None})
+
+
+def _with_milliseconds(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of the settings in which `ms` is a number, if it was a timedelta or had a unit."""
+    delay = settings.get("ms")
+    if not isinstance(delay, timedelta) and not (isinstance(delay, str) and delay.strip()[-1:].isalpha()):
+        return dict(settings)
+    if (delay_ms := parse_duration_ms(delay)) is None:
+        raise RuleError(f"ms must be a number of milliseconds, or {DURATIONS}, not {delay!r:.80}")
+    return {**settings, "ms": delay_ms}
 
 
 def _check_for_broker(rule: Rule) -> None:
@@ -321,6 +363,7 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
 
     Raises RuleError if the rule is invalid, or if it has a key that would have no effect.
     """
+    settings = _with_milliseconds(settings)
     for key, value in settings.items():
         kinds: Any = bool | str if key in ("forward", "optional", "whole") else str if key == "name" else object
         if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):

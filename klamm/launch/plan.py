@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.uuids import uuid_text
 from klamm.launch.spec import DEFAULT_DATA_DIR, ClusterSpec, check_ports
@@ -80,7 +80,7 @@ class NodePlan(NamedTuple):
     console_remote: bool = False
     http_origins: Sequence[str] = ()
     http_hosts: Sequence[str] = ()
-    faults: Sequence[str] = ()
+    faults: Sequence[str | Mapping[str, Any]] = ()
     awaits_rules: bool = False
     """Whether the broker pauses client requests until the controls have installed its fault rules."""
     holds_clients: bool = False
@@ -151,10 +151,6 @@ def plan_cluster(
     - `placed` has the nodes' addresses if the caller has already chosen them.
     """
     spec.check()
-    if spec.faults:
-        from klamm.faults.rules import broker_rules, warn_if_unmatchable
-
-        warn_if_unmatchable(broker_rules(spec.faults))
     properties = _read_properties(spec.config_file) if spec.config_file else []
     common = NodePlan(
         spec.profile,
@@ -167,7 +163,7 @@ def plan_cluster(
         console_remote=spec.console_remote,
         http_origins=spec.http_origins,
         http_hosts=spec.http_hosts,
-        faults=spec.faults,
+        faults=_startup_rules(spec) if spec.faults else (),
     )
     seed = None
     if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
@@ -185,6 +181,14 @@ def plan_cluster(
         return _plan_several(spec, common, ports, placed)._replace(seed=seed)
     finally:
         ports.release()
+
+
+def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
+    """Return the spec's fault rules for a `NodePlan`, and warn about those that can never match."""
+    from klamm.faults.rules import as_json, broker_rules, warn_if_unmatchable
+
+    warn_if_unmatchable(broker_rules(spec.faults))
+    return [as_json(each) for each in spec.faults]
 
 
 def nodes_in(directory: str) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Collection, Sequence
 from enum import Enum
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.faults import rules
@@ -91,9 +92,10 @@ class Faults:
         """
         if exchange.is_token:
             return
-        match = self.rules.match(connection_id, exchange, self.node_ids.get(to, -1))
+        node_id = self.node_ids.get(to, -1)
+        match = self.rules.match(connection_id, exchange, node_id)
         changed = match.request if match.is_repaired else None
-        if applied := decide(match.candidates):
+        if applied := decide(match.candidates, partial(self.rules.describe, exchange, node_id, match)):
             exchange.rule, exchange.fault = applied[0].rule, "; ".join(each.rule.name for each in applied)
             exchange.item_errors = self.rules.item_errors(connection_id, match, exchange.version, applied)
             if exchange.item_errors is not None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
+from datetime import timedelta
+
 import pytest
 
-from klamm.faults.rules import Rule, RuleError, parse_rule, read_rules
+from klamm.faults.rules import Rule, RuleError, as_json, broker_rules, parse_rule, read_rules
 from klamm.kproto import apis, errors
 
 
@@ -100,3 +103,27 @@ def test_an_error_can_have_the_name_that_a_client_prints():
     del codes["NO_ERROR"], codes["IncompatibleBrokerVersion"]  # no broker sends these
     assert len(codes) > 200
     assert {name: parse_rule(f"do=error,error={name}").error for name in codes} == codes
+
+
+@pytest.mark.parametrize("delay", [2000, "2000", "2s", timedelta(seconds=2)])
+def test_a_startup_rule_can_be_a_mapping(delay: object) -> None:
+    given = {"do": "delay", "api": "Produce", "ms": delay, "topic": None}
+    for rule in broker_rules([given, json.loads(json.dumps(as_json(given))), "do=delay,api=Produce,ms=2000"]):
+        assert (rule.delay_ms, rule.api_keys, rule.times) == (2000, {apis.PRODUCE}, 0)
+
+
+@pytest.mark.parametrize(
+    ("given", "cause"),
+    [
+        ({"do": "hold", "ms": 5}, "ms has no effect"),
+        ({"do": "hold", "api": "Fetch", "group": "g"}, "can never match"),
+        ({"do": "delay", "ms": "soon"}, "ms must be a number of milliseconds, or a duration"),
+        ({"api": "Produce"}, "do is missing"),
+        ({"do": "hold", 1: 2}, "unknown key 1"),
+        (5, "a string or a mapping"),
+    ],
+    ids=str,
+)
+def test_a_startup_mapping_is_checked_strictly(given: dict[str, object], cause: str) -> None:
+    with pytest.raises(RuleError, match=cause):
+        broker_rules([given])

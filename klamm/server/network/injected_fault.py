@@ -10,8 +10,7 @@ from weakref import WeakSet
 from klamm.faults import rules
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
-from klamm.faults.items import items_text
-from klamm.faults.rule_set import Candidate, RuleSet, decide
+from klamm.faults.rule_set import Candidate, RuleSet, decide, request_text
 from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
     from klamm.faults.item_errors import ItemErrors
+    from klamm.faults.items import Item
     from klamm.faults.rules import Rule
     from klamm.faults.sessions import Key
     from klamm.kproto.request import RequestContext
@@ -93,7 +93,7 @@ class BrokerFaults:
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self.decide: Callable[[list[Candidate]], list[Candidate] | Reply[list[Candidate]]] = decide
+        self.decide: Callable[[list[Candidate], Callable[[], str]], list[Candidate] | Reply[list[Candidate]]] = decide
         self.underway = Counter[int]()
         """For each rule id, the number of matched requests on which the fault has not taken effect yet."""
         self.lost = WeakSet["Connection"]()
@@ -180,10 +180,10 @@ class BrokerFaults:
                 self._note(state.near_misses if is_near else state.others, context)
         return is_needed or self.is_held(context.api_key)
 
-    def _note(self, misses: dict[str, None], context: RequestContext, items: str = "") -> None:
+    def _note(self, misses: dict[str, None], context: RequestContext, items: Sequence[Item] = ()) -> None:
         if len(misses) < _MISSES_MAX:
-            request = f"{apis.APIS[context.api_key].name} v{context.api_version} from {context.client_id}"
-            misses[f"{request} at node {self.broker.node_id}{items and ': '}{items}"] = None
+            header = context.api_key, context.api_version, context.client_id, self.broker.node_id
+            misses[request_text(*header, items)] = None
 
     def misses(self, rule: Rule) -> tuple[list[str], list[str]]:
         """Describe the requests that a rule did not match.
@@ -217,8 +217,9 @@ class BrokerFaults:
         match = self._rules.match(context.connection_id, request, self.broker.node_id)
         for rule in match.missed:
             if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
-                self._note(misses, context, items_text(match.items))
-        applied = (yield from waited(self.decide(match.candidates))) if match.candidates else []
+                self._note(misses, context, match.items)
+        describe = partial(self._rules.describe, request, self.broker.node_id, match)
+        applied = (yield from waited(self.decide(match.candidates, describe))) if match.candidates else []
         if not applied and not match.is_repaired:
             return None
         items = self._rules.item_errors(context.connection_id, match, request.version, applied)

@@ -1,0 +1,29 @@
+"""Parses the durations that users write, such as `90s` or `1h30m`."""
+
+from __future__ import annotations
+
+import math
+import re
+from datetime import timedelta
+from typing import Final
+
+_UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+_PART: Final = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS_MS)}) *"
+_MAX_MS: Final = 36_500 * _UNITS_MS["d"]
+DURATIONS: Final = f"a duration such as 90s or 8d ({', '.join(_UNITS_MS)}), from 0 to 100 years"
+"""Describes the valid durations, for error messages."""
+
+
+def parse_duration_ms(value: object) -> int | None:
+    """Convert seconds, a timedelta, or a string such as "1h30m" to milliseconds. Return None if it is invalid."""
+    total_ms = math.nan
+    if isinstance(value, timedelta):
+        total_ms = value / timedelta(milliseconds=1)
+    elif isinstance(value, int | float) and not isinstance(value, bool):
+        total_ms = value * 1000
+    elif isinstance(value, str):
+        text = value.strip().lower()
+        text += "s" if re.fullmatch(r"[\d.]+", text) else ""
+        if re.fullmatch(f"(?:{_PART})+", text, re.ASCII):
+            total_ms = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text))
+    return round(total_ms) if 0 <= total_ms <= _MAX_MS else None
