@@ -194,7 +194,7 @@ def parse_address(text: str) -> tuple[str, int]:
 
 
 def _rules(args: argparse.Namespace) -> list[Rule]:
-    from klamm.faults.rules import RuleError, parse_rule, read_rules
+    from klamm.faults.rules import RuleError, check_for_proxy, parse_rule, read_rules
     from klamm.system.text_files import decode_text
 
     rules = []
@@ -208,7 +208,10 @@ def _rules(args: argparse.Namespace) -> list[Rule]:
             )
         except ValueError as error:
             raise RuleError(f"{args.rules}: {error}") from None
-    return rules + [parse_rule(text) for text in args.fault or ()]
+    rules += [parse_rule(text) for text in args.fault or ()]
+    for rule in rules:
+        check_for_proxy(rule)
+    return rules
 
 
 def _serve(proxy: Coroutine[None, None, int]) -> int:

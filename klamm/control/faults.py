@@ -9,6 +9,7 @@ survive node restarts.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import os
 from collections import Counter, deque
@@ -21,6 +22,7 @@ from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.rule_controls import RuleRuns, check_offered, control_of
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
@@ -41,30 +43,36 @@ _SHOWN_MAX: Final = 10
 _HITS_MAX: Final = 300
 _POLL_MS: Final = 10
 _RESTART_MS: Final = 500
+_FOLLOWER_MS: Final = 500
+"""How long `fault` waits for a follower's next fetch."""
 
 _Candidates = list[tuple[int, frozenset[Item] | None]]
 """The fault rules that match a request, in a form that can be sent between processes.
 
 Each item is like a `Candidate`, but has the rule's id in place of the rule.
 """
+_PauseId = tuple[int, int]
+"""Identifies a request that waits for a control: the broker's process id, which a restart changes, and a number."""
 
 
 async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedRule:
     """Add a fault rule.
 
-    If `times` is not given, the rule applies once. The exceptions are a rule with `nth` and a `count` rule, which have
-    no limit.
+    If `times` is not given, the rule applies once. The exceptions are `count` rules and rules with `nth` or
+    `follower`, which have no limit.
     """
     try:
         rule = rules.checked_rule({"do": do, **keys})
+        _check_supported(call.cluster, rule)
     except RuleError as error:
         raise ControlError(BAD_ARGUMENT, str(error)) from None
-    if "times" not in keys and rule.nth is None and rule.do != rules.COUNT:
+    if "times" not in keys and rule.nth is None and rule.followers is None and rule.do != rules.COUNT:
         rule.times = 1
     brokers = [node.serving.node_id for node in call.cluster.brokers]
-    if rule.nodes is not None and not any(node_id in rule.nodes for node_id in brokers):
-        known = ", ".join(map(str, brokers))
-        raise ControlError(NOT_FOUND, f"there is no broker {keys['node']} under control; the brokers are {known}")
+    for key, chosen in (("node", rule.nodes), ("follower", rule.followers)):
+        if chosen is not None and not any(node_id in chosen for node_id in brokers):
+            known = ", ".join(map(str, brokers))
+            raise ControlError(NOT_FOUND, f"there is no broker {keys[key]} under control; the brokers are {known}")
     if rule.nodes is None and any(node.is_ready for node in call.cluster.brokers):
         await call.retry(call.require_all_brokers)
     ledger = call.cluster.singleton(FaultLedger)
@@ -72,7 +80,41 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
     ledger.add(rule)
     await ledger.install(call.cluster)
+    if rule.followers is not None:
+        await _await_next_fetch(call, rule)
     return {"id": rule.id}
+
+
+def _check_supported(cluster: ControlledCluster, rule: Rule) -> None:
+    """Raise ControlError if the cluster lacks what the rule needs, and RuleError if the rule's control is invalid."""
+    if rule.registry is not None:
+        cluster.require_klamm("a fault rule for the Schema Registry", "the HTTP services are klamm's")
+        if not any("registry" in getattr(node.serving, "urls", ()) for node in cluster.brokers):
+            message = "the cluster has no Schema Registry: start it with registry=True, or with --registry"
+            raise ControlError(CONFLICT, message)
+    if rule.followers is not None:
+        cluster.require_klamm("a fault rule for followers", "their fetches bypass the proxy")
+        if len(cluster.brokers) < 2:
+            message = "the cluster has one broker, and so no followers: start it with brokers=3, or with --brokers 3"
+            raise ControlError(CONFLICT, message)
+    if rule.do == rules.RUN:
+        check_offered(cluster, control_of(rule)[0])
+
+
+async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:
+    """Wait briefly until a follower has fetched, so that the rule has a hit even if the test kills the leader next.
+
+    The leaders have just ended the waiting fetches, so a running follower fetches again at once.
+    """
+    clock = call.cluster.clock
+    deadline_ms = clock.monotonic_ms() + min(_FOLLOWER_MS, call.remaining_ms / 2)
+
+    async def attempt() -> None:
+        if not rule.matched and clock.monotonic_ms() < deadline_ms:
+            raise NotYet("no follower has fetched")
+
+    if any(await call.cluster.run_on_running_brokers(_is_following, rule)):
+        await call.retry(attempt)
 
 
 async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
@@ -80,6 +122,8 @@ async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
     ledger = call.cluster.singleton(FaultLedger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
     await ledger.remove(call.cluster, chosen)
+    call.waits_for("the rule is removed, but its control is still running")
+    await ledger.runs.end(chosen, is_reset=False)
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
@@ -87,7 +131,7 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
     """Wait until a rule has been applied `hits` times.
 
     A hit counts only after the fault has happened. For example, if a rule loses a response, the broker has already
-    executed the request when this returns.
+    executed the request when this returns. If a rule runs a control, the control has finished, and its error is raised.
     """
     ledger = call.cluster.singleton(FaultLedger)
     rule = ledger.rule(fault_id)
@@ -96,21 +140,37 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
         applied = rule.applied
         underway = await ledger.collect_misses(call.cluster, [rule])
         state = ledger.describe(rule)
+        is_removed, lacking = rule not in ledger.active, "a response"
+        if rule.do == rules.RUN:
+            if hits and (error := ledger.runs.errors.get(rule)) is not None:
+                raise type(error)(error.status, state["text"], state)
+            applied = rule.applied
+            underway, lacking = applied - ledger.runs.finished[rule], "the end of the control"
+            if is_removed and not ledger.runs.is_running(rule):
+                applied, underway = applied - underway, 0
         if applied - underway >= hits:
             return state
-        if rule.applied < hits and (rule.is_used_up or rule not in ledger.active):
-            status = "is used up" if rule in ledger.active else "has been removed"
+        reachable = applied if rule.do == rules.RUN else rule.applied
+        if reachable < hits and (rule.is_used_up or is_removed):
+            status = "has been removed" if is_removed else "is used up"
             raise ControlError(CONFLICT, f"{state['text']}; it {status}, and cannot reach {hits}", state)
-        raise NotYet(state["text"] + f", of which {underway} still lack a response" * bool(underway), state)
+        raise NotYet(state["text"] + f", of which {underway} still lack {lacking}" * bool(underway), state)
 
     return await call.retry(attempt)
 
 
 async def adopt(cluster: ControlledCluster, given: Sequence[StartupRule]) -> None:
-    """Take over the fault rules given at startup, and count them cluster-wide from now on. Their ids start at 1."""
+    """Take over the fault rules given at startup, and count them cluster-wide from now on. Their ids start at 1.
+
+    Raises RuleError.
+    """
     ledger = cluster.singleton(FaultLedger)
     ledger.startup_rules = given
     for rule in rules.broker_rules(given):
+        try:
+            _check_supported(cluster, rule)
+        except ControlError as error:
+            raise RuleError(error.message) from None
         ledger.add(rule)
     for counts in await cluster.run_on_running_brokers(_rule_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
@@ -124,7 +184,13 @@ class FaultLedger:
     `active` has the current rules in matching order. `startup_rules` has the rules as they were given at startup.
     """
 
+    _cluster: ControlledCluster
+
     def __init__(self) -> None:
+        self.runs = RuleRuns()
+        self._earlier_failures: dict[int, str] = {}
+        """The errors of the startup rules' controls from before the last reset, by rule id."""
+        self._resuming: set[asyncio.Task[None]] = set()
         self.active: list[Rule] = []
         self.startup_rules: Sequence[StartupRule] = ()
         self.known: dict[int, Rule] = {}
@@ -146,7 +212,7 @@ class FaultLedger:
         if len(self.known) > _RULES_MAX + _REMOVED_MAX:
             kept = {each.id for each in self.active}
             oldest = next(key for key in self.known if key not in kept and key > len(self.startup_rules))
-            del self.known[oldest]
+            self.runs.forget(self.known.pop(oldest))
             self._misses.pop(oldest, None)
             self._removed_ms.pop(oldest, None)
 
@@ -158,6 +224,14 @@ class FaultLedger:
 
     def note_hit(self, rule: Rule, request: str) -> None:
         self._hits.append({"time": StoppedClock().time_ms(), "text": f"fault {rule.id} ({rule.name}) hit {request}"})
+
+    def run_control(self, rule: Rule) -> Reply[None]:
+        """Start a rule's control, unless the rule has been removed since its hit."""
+        if rule in self.active:
+            return self.runs.start(self._cluster, rule)
+        skipped = Reply[None]()
+        skipped.resolve(None)
+        return skipped
 
     async def hits(self, cluster: ControlledCluster) -> list[dict[str, Any]]:
         """Return the `time` and `text` of the latest hits, oldest first. Rules that only count are omitted.
@@ -174,16 +248,20 @@ class FaultLedger:
 
     async def _reset(self, call: ControlCall) -> None:
         await self.remove(call.cluster, list(self.active))
+        await self.runs.end((), is_reset=True)
         self._removed_ms.clear()
         for rule_id, rule in enumerate(rules.broker_rules(self.startup_rules), 1):
             self._earlier_hits[rule_id] += self.known[rule_id].applied
+            self._earlier_failures[rule_id] = self._failure(self.known[rule_id])
+            self.runs.forget(self.known[rule_id])
             self.add(rule, rule_id)
         await self.install(call.cluster)
 
     async def install(self, cluster: ControlledCluster) -> None:
         """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
-        cluster.on_reset["faults"] = self._reset
-        cluster.repeated["faults"] = _install_rules, (self.active, os.getpid())
+        self._cluster, cluster.on_reset["faults"] = cluster, self._reset
+        if "faults" not in cluster.repeated:  # it comes first, because followers cannot fetch until it has run
+            cluster.repeated = {"faults": (_install_rules, (self.active, os.getpid())), **cluster.repeated}
         cluster.on_rules()
         are_copies = await cluster.run_on_running_brokers(_install_rules, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
@@ -208,11 +286,23 @@ class FaultLedger:
         decisions: list[_Decision] = []
         while True:
             try:
-                decisions = list(map(self._decide, await node.call(_exchange, [decisions])))
+                matched, paused = await node.call(_exchange, [decisions])
+                for pause_id, rule_id in paused:
+                    task = spawn(self._run_for(node, pause_id, rule_id), f"run the control of fault {rule_id}")
+                    self._resuming.add(task)
+                    task.add_done_callback(self._resuming.discard)
+                decisions = list(map(self._decide, matched))
             except KafkaError:  # the broker is not running
                 decisions, pause = [], Reply[None]()
                 cluster.clock.call_later(_POLL_MS, partial(pause.resolve, None))
                 await pause
+
+    async def _run_for(self, node: ControlledNode, pause_id: _PauseId, rule_id: int) -> None:
+        """Run a rule's control for a request that a broker in a child process has paused, then resume the request."""
+        if (rule := self.known.get(rule_id)) is not None:
+            await self.run_control(rule)
+        with contextlib.suppress(KafkaError):  # the control has stopped the broker
+            await node.call(_resume, [pause_id])
 
     def _decide(self, matched: _Matched) -> _Decision:
         active = {rule.id: rule for rule in self.active}
@@ -255,18 +345,24 @@ class FaultLedger:
             text += f"never applied: it matched {rule.matched} request{'s' * (rule.matched != 1)}, "
             text += "but nth, probability or an earlier rule passed over them"
         else:
-            text += (
-                f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else 'no request of a client'}"
-            )
+            nothing = "no request of a client" if rule.followers is None else "no fetch of a follower"
+            text += f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else nothing}"
+        if failure := self._failure(rule):
+            text += f"; its control failed: {failure}"
         return {
             "id": rule.id,
             "rule": rule.name,
             "hits": rule.applied,
             "hits_before_reset": self._earlier_hits[rule.id],
             "is_optional": rule.is_optional,
+            "failure": failure,
             "saw": saw,
             "text": text,
         }
+
+    def _failure(self, rule: Rule) -> str:
+        error = self.runs.errors.get(rule)
+        return self._earlier_failures.get(rule.id, "") if error is None else error.message
 
 
 # -- inside a broker --
@@ -288,7 +384,7 @@ class _Decision(NamedTuple):
 
 class _Undecided:
     """The requests of a broker in a child process that wait for the `FaultLedger` to decide which rules
-    apply to them.
+    apply to them, or to run a rule's control. This object is the `RuleOwner` of the broker's copies of the rules.
     """
 
     def __init__(self, _: object) -> None:
@@ -296,6 +392,20 @@ class _Undecided:
         self.sent: list[tuple[list[Candidate], str, Reply[list[Candidate]]]] = []
         self.arrival = Reply[None]()
         self.used_up: set[int] = set()
+        self.paused: dict[_PauseId, Reply[None]] = {}
+        self.unsent_pauses: list[tuple[_PauseId, int]] = []
+        """The new pauses, each with its rule's id."""
+        self._numbers = itertools.count()
+
+    def note_hit(self, rule: Rule, request: str) -> None:
+        """Do nothing: the ledger records the hit when it decides."""
+
+    def run_control(self, rule: Rule) -> Reply[None]:
+        pause_id = os.getpid(), next(self._numbers)
+        reply = self.paused[pause_id] = Reply[None]()
+        self.unsent_pauses.append((pause_id, rule.id))
+        self.arrival.resolve(None)
+        return reply
 
     def decide(
         self, candidates: list[Candidate], describe: Callable[[], str]
@@ -321,16 +431,21 @@ def _install_rules(context: NodeContext, active: Sequence[Rule], owner_pid: int)
         undecided.used_up &= {rule.id for rule in active}
         faults.decide = undecided.decide
         active = [installed.get(rule.id, rule) for rule in active]
+        for rule in active:
+            rule.owner = undecided
     faults.replace(active)
     faults.admit_clients(AWAITING_RULES)
     yield  # let the released requests run first
     return is_child
 
 
-def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Matched]]:
+def _exchange(
+    context: NodeContext, decisions: Sequence[_Decision]
+) -> Work[tuple[list[_Matched], list[tuple[_PauseId, int]]]]:
     """Apply the ledger's `decisions` to the requests that the previous call returned.
 
-    Then wait until further requests match a rule, and return the matching rules of each request.
+    Then wait until further requests match a rule or wait for a control. Return the matching rules of each request,
+    and the new pauses.
     """
     undecided = context.singleton(_Undecided)
     for (candidates, _, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
@@ -339,13 +454,29 @@ def _exchange(context: NodeContext, decisions: Sequence[_Decision]) -> Work[list
         reply.resolve([Candidate(by_id[rule_id], items) for rule_id, items in applied])
     for _, _, reply in undecided.sent[len(decisions) :]:  # counting has failed, so no rule applies
         reply.resolve([])
-    if not undecided.unsent:
+    if not undecided.unsent and not undecided.unsent_pauses:
         undecided.arrival = Reply()
         yield undecided.arrival
     undecided.sent, undecided.unsent = undecided.unsent, []
-    return [
+    pauses, undecided.unsent_pauses = undecided.unsent_pauses, []
+    matched = [
         _Matched([(rule.id, items) for rule, items in candidates], request) for candidates, request, _ in undecided.sent
     ]
+    return matched, pauses
+
+
+def _resume(context: NodeContext, pause_id: _PauseId) -> None:
+    if (reply := context.singleton(_Undecided).paused.pop(pause_id, None)) is not None:
+        reply.resolve(None)
+
+
+def _is_following(context: NodeContext, rule: Rule) -> bool:
+    """Return whether this broker is one of the rule's followers, and follows any partition."""
+    return (
+        rule.followers is not None
+        and context.broker.node_id in rule.followers
+        and bool(context.broker.replicas.followed)
+    )
 
 
 @per_engine(lambda engine: engine.rule_counts)

@@ -176,7 +176,8 @@ class RuleState(TypedDict):
     """A fault rule and how often it was applied.
 
     A reset makes the rules that were given at startup apply afresh, and moves their `hits` to `hits_before_reset`.
-    `saw` describes requests that the rule did not match.
+    `saw` describes requests that the rule did not match. `failure` is the error of the control that the rule has run,
+    or empty if that control has not failed.
     """
 
     id: int
@@ -184,6 +185,7 @@ class RuleState(TypedDict):
     hits: int
     hits_before_reset: int
     is_optional: bool
+    failure: str
     saw: list[str]
     text: str
 

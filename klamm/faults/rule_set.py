@@ -112,9 +112,9 @@ class RuleSet:
         for rule in new_rules:
             rule.seed_from(self._entropy)
 
-    def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1) -> RuleMatch:
+    def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1, follower_id: int = -1) -> RuleMatch:
         key, version = request.api_key, request.version
-        header = key, version, request.client_id, connection_id, node_id
+        header = key, version, request.client_id, connection_id, node_id, follower_id
         matching = [rule for rule in self.rules if rule.matches_header(*header)]
         is_repaired = key == apis.SHARE_FETCH and connection_id in self.sessions.left_out
         has_body = any(rule.needs_body or (rule.do == rules.ERROR and key in SENT_WITHOUT_ITEMS) for rule in matching)

@@ -14,33 +14,35 @@ from datetime import timedelta
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
+from klamm.faults import targets
 from klamm.faults.reach import never_matches
 from klamm.kproto import errors
-from klamm.kproto.apis import APIS
+from klamm.kproto.apis import APIS, FETCH
 from klamm.runtime.entropy import SeededEntropy
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 if TYPE_CHECKING:
     from klamm.faults.items import Item
     from klamm.runtime.entropy import Entropy
+    from klamm.runtime.reply import Reply
 
 log = logging.getLogger(__name__)
 
-DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT = (
-    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count",
+DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT, RUN = (
+    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count", "run",
 )  # fmt: skip
 REQUEST, RESPONSE = "request", "response"
 
 _LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
 """Aliases for `do=close` with `side=request` or `side=response`."""
-_ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE)
-_REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s"}
+_ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE, RUN)
+_REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s", RUN: "control"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
 """Maps each accepted value of the key `side` to its meaning. `answer` is the older name of `response`."""
 KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
-    "whole",
+    "whole", "follower", "method", "path", "control",
 }  # fmt: skip
 _CLIENT_ERROR_NAMES: Final = {
     "CORRUPT_RECORD": "CORRUPT_MESSAGE",
@@ -81,6 +83,9 @@ class RuleOwner(Protocol):
     def note_hit(self, rule: Rule, request: str) -> None:
         """Record that `rule` applies to a request. `request` describes that request."""
 
+    def run_control(self, rule: Rule) -> Reply[None]:
+        """Start the control of a rule with `do=run`. The reply resolves when the control has ended."""
+
 
 class Ranges:
     """A set of numbers: `3`, `"2-4"`, `"5+"`, `[1, 3]` or `"1,3"`."""
@@ -114,6 +119,9 @@ class Rule:
     - `id` identifies the rule in a cluster's control API.
     - If `is_optional` is set, a test does not fail when the rule never applies.
     - If `fails_whole` is set, the error is for the whole request, not only for the matching items.
+    - `registry` is set if the rule is for the Schema Registry, and `followers` if it is for the fetches of these
+      brokers. Such a rule matches no request of a Kafka client.
+    - `control` is what `do=run` runs. Only the rule's owner checks it, and a pickled copy lacks it.
     - `owner` is None unless the rule belongs to a cluster's controls. A pickled copy has no owner.
     """
 
@@ -125,10 +133,12 @@ class Rule:
         if required is not None and required not in settings:
             raise RuleError(f"do={do} requires {required}")
         self.do = CLOSE if do in _LOSSES else do
-        self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), _LOSSES.get(do, RESPONSE))]
+        default_side = _LOSSES.get(do, REQUEST if do == RUN else RESPONSE)
+        self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), default_side)]
         if self.side != _LOSSES.get(do, self.side):
             raise RuleError(f"do={do} contradicts side={self.side}")
-        self.api_keys = _api_keys(settings["api"]) if "api" in settings else None
+        self.control = _control(settings, do)
+        self._read_target(settings, do)
         self.versions = _ranges(settings, "version")
         self.nth = _ranges(settings, "nth")
         self.connections = _ranges(settings, "connection")
@@ -146,7 +156,6 @@ class Rule:
         self.bytes_per_s = int(_number(settings, "bytes_per_s", 0))
         if self.do == THROTTLE and self.bytes_per_s <= 0:
             raise RuleError("bytes_per_s must be above 0")
-        self.error = _error_code(settings["error"]) if "error" in settings else 0
         self.is_forwarded = str(settings.get("forward", "false")).lower() in _TRUE
         self.fails_whole = _choice(settings, "whole", (*_TRUE, *_FALSE), "false") in _TRUE
         self.is_optional = _choice(settings, "optional", (*_TRUE, *_FALSE), "false") in _TRUE
@@ -155,7 +164,30 @@ class Rule:
         self.owner: RuleOwner | None = None
 
     def __getstate__(self) -> dict[str, Any]:
-        return {**vars(self), "owner": None}
+        return {**vars(self), "owner": None, "control": None}
+
+    def _read_target(self, settings: Mapping[str, Any], do: str) -> None:
+        """Read the keys that say whose requests the rule selects, and `error`, whose meaning depends on them."""
+        self.followers = self.api_keys = None
+        try:
+            self.registry = targets.registry_requests(settings, do)
+            if self.registry is not None:
+                self.api_keys = set[int]()
+            elif "follower" in settings:
+                targets.check_follower_keys(settings, do)
+                self.followers = Ranges("0+" if settings["follower"] == "*" else settings["follower"], "follower")
+                self.api_keys = {FETCH}
+            elif "api" in settings:
+                self.api_keys = _api_keys(settings["api"])
+            parse_error = _error_code if self.registry is None else targets.registry_error
+            self.error = parse_error(settings["error"]) if "error" in settings else 0
+        except ValueError as error:
+            raise RuleError(str(error)) from None
+
+    def run_control(self) -> Reply[None]:
+        """Have the owner run the rule's control. The reply resolves when the control has ended."""
+        assert self.owner is not None, "client requests are paused until a rule with do=run has an owner"
+        return self.owner.run_control(self)
 
     @staticmethod
     def _description(settings: Mapping[str, Any]) -> str:
@@ -170,11 +202,16 @@ class Rule:
             self._entropy = SeededEntropy(entropy.randrange(1 << 53))
 
     def matches_header(
-        self, api_key: int, version: int, client_id: str | None, connection_id: int, node_id: int = -1
-    ) -> bool:
-        """Return whether the request matches all conditions that do not depend on its body."""
+        self, api_key: int, version: int, client_id: str | None, connection_id: int, node_id: int = -1,
+        follower_id: int = -1,
+    ) -> bool:  # fmt: skip
+        """Return whether the request matches all conditions that do not depend on its body.
+
+        `follower_id` is the id of the broker whose replica fetcher has sent the request, or -1 for a client.
+        """
         return (
             (self.api_keys is None or api_key in self.api_keys)
+            and (follower_id < 0 if self.followers is None else follower_id in self.followers)
             and (self.versions is None or version in self.versions)
             and _fits(client_id or "", self.client_id)
             and (self.connections is None or connection_id in self.connections)
@@ -231,6 +268,16 @@ def _pattern(settings: Mapping[str, Any], key: str) -> str | None:
     return value
 
 
+def _control(settings: Mapping[str, Any], do: str) -> str | dict[str, Any] | None:
+    if "control" not in settings:
+        return None
+    if do != RUN:
+        raise RuleError(f"control has no effect with do={do}: it requires do=run")
+    if not isinstance(value := settings["control"], str | Mapping):
+        raise RuleError(f'control must be a string such as "expel billing", or a mapping, not {value!r:.80}')
+    return value if isinstance(value, str) else dict(value)
+
+
 def _ranges(settings: Mapping[str, Any], key: str) -> Ranges | None:
     return Ranges(settings[key], key) if key in settings else None
 
@@ -256,12 +303,12 @@ def _number(settings: Mapping[str, Any], key: str, default: float) -> float:
 
 
 def _api_keys(value: Any) -> set[int]:
-    patterns = value if isinstance(value, list | tuple) else str(value).split("|")
     keys = set()
-    for pattern in patterns:
-        matching = {key for name, key in _API_KEYS.items() if fnmatchcase(name, str(pattern).strip().lower())}
+    for pattern in targets.alternatives(value):
+        matching = {key for name, key in _API_KEYS.items() if fnmatchcase(name, pattern.lower())}
         if not matching:
-            raise RuleError(f"unknown API {pattern}; use a name such as Produce, or a pattern such as *Fetch")
+            expected = f"a name such as Produce, a pattern such as *Fetch, or {targets.REGISTRY_API}"
+            raise RuleError(f"unknown API {pattern}; use {expected}")
         keys |= matching
     return keys
 
@@ -325,6 +372,8 @@ def broker_rules(given: Iterable[StartupRule], *, can_release: bool = True) -> l
         _check_for_broker(rule)
         if rule.do == HOLD and not can_release:
             raise RuleError("do=hold needs --control, whose `clear` releases what it holds, or klamm proxy")
+        if rule.do == RUN and not can_release:
+            raise RuleError("do=run needs --control")
     return rules
 
 
@@ -340,7 +389,8 @@ def as_json(given: StartupRule) -> StartupRule:
     """Return a valid startup rule in a form that JSON can express, for a node in a child process."""
     if isinstance(given, str):
         return given
-    return _with_milliseconds({key: value for key, value in given.items() if value is not None})
+    settings = _with_milliseconds({key: value for key, value in given.items() if value is not None})
+    return settings | ({"control": str(settings["control"])} if "control" in settings else {})  # a node never runs it
 
 
 def _with_milliseconds(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -356,6 +406,17 @@ def _with_milliseconds(settings: Mapping[str, Any]) -> dict[str, Any]:
 def _check_for_broker(rule: Rule) -> None:
     if rule.side == REQUEST and rule.do in (CUT, GARBLE):
         raise RuleError(f"do={rule.do} with side=request needs klamm proxy: a broker gets whole requests")
+
+
+def check_for_proxy(rule: Rule) -> None:
+    """Raise RuleError if the rule needs a klamm broker."""
+    for is_used, feature, reason in (
+        (rule.registry is not None, f"api={targets.REGISTRY_API}", "it forwards only Kafka's protocol"),
+        (rule.followers is not None, "follower", "followers do not connect through it"),
+        (rule.do == RUN, "do=run", "it has no controls"),
+    ):
+        if is_used:
+            raise RuleError(f"klamm proxy does not support {feature}, because {reason}: use klamm start --fault")
 
 
 def checked_rule(settings: Mapping[str, Any]) -> Rule:
@@ -388,6 +449,8 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     for key, lowest in (("nth", 1), ("version", 0), ("connection", 0), ("node", 0), ("partition", 0)):
         if (numbers := _ranges(settings, key)) is not None and not numbers.reaches(lowest):
             raise RuleError(f"{key} must have a number from {lowest} on, not {settings[key]!r}")
+    if rule.followers is not None and not rule.followers.reaches(0):
+        raise RuleError(f"follower must be a broker id or *, not {settings['follower']!r}")
     if not rule.is_optional and (reason := never_matches(rule)):
         raise RuleError(f"the rule can never match: {reason}")
     return rule

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 import h11
 
 from klamm.http.content_encoding import coding_of, inflated
-from klamm.http.message import Handler, Request, Response, text_response, with_headers
+from klamm.http.message import CloseConnection, Handler, Request, Response, text_response, with_headers
 from klamm.http.request_head import RefusedError, announced_bytes, has_both_lengths, request_of
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
@@ -254,6 +254,9 @@ class HttpConnection(asyncio.Protocol):
     def _respond(self, response: Response | Exception) -> None:
         self._release_body()
         if self._transport is None:
+            return
+        if isinstance(response, CloseConnection):
+            self.close()
             return
         if isinstance(response, Exception):
             log.error("an HTTP request failed", exc_info=response)

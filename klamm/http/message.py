@@ -53,6 +53,10 @@ class Response(NamedTuple):
     stream: Callable[[StreamedBody], None] | None = None
 
 
+class CloseConnection(Exception):
+    """Raised by a handler to close the client's connection without a response."""
+
+
 Handler: TypeAlias = Callable[[Request], Response | Reply[Response]]
 Step: TypeAlias = Callable[[Request, Handler], Response | Reply[Response]]
 """Middleware, such as authentication. It either responds itself or calls the next handler."""

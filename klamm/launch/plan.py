@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.uuids import uuid_text
-from klamm.launch.spec import DEFAULT_DATA_DIR, ClusterSpec, check_ports
+from klamm.launch.spec import DEFAULT_DATA_DIR, SHARED, ClusterSpec, check_ports
 from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.metadata.storage_format import StorageError
@@ -184,10 +184,25 @@ def plan_cluster(
 
 
 def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
-    """Return the spec's fault rules for a `NodePlan`, and warn about those that can never match."""
-    from klamm.faults.rules import as_json, broker_rules, warn_if_unmatchable
+    """Return the spec's fault rules for a `NodePlan`, and warn about those that can never match.
 
-    warn_if_unmatchable(broker_rules(spec.faults))
+    Raises RuleError if a rule needs something that the cluster lacks.
+    """
+    from klamm.faults.rules import RUN, RuleError, as_json, broker_rules, warn_if_unmatchable
+
+    rules, broker_ids = broker_rules(spec.faults), range(1, (spec.brokers or 1) + 1)
+    for rule in rules:
+        if rule.registry is not None and not spec.services.keys() & {"registry", SHARED}:
+            raise RuleError(f"the fault rule {rule.name} needs the Schema Registry: add --registry, or registry=True")
+        if rule.followers is not None and len(broker_ids) < 2:
+            raise RuleError(f"the fault rule {rule.name} needs followers: add --brokers 3, or brokers=3")
+        if rule.followers is not None and not any(node_id in rule.followers for node_id in broker_ids):
+            raise RuleError(f"the fault rule {rule.name} names no broker: the brokers are 1 to {len(broker_ids)}")
+        if rule.do == RUN:
+            from klamm.control.rule_controls import control_of
+
+            control_of(rule)
+    warn_if_unmatchable(rules)
     return [as_json(each) for each in spec.faults]
 
 

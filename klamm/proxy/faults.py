@@ -144,6 +144,11 @@ class Faults:
             held.data, held.close_after = chunks, True
             lane.ready(held)
             return True
+        if rule.do == rules.RUN and rule.side == rules.RESPONSE and not exchange.has_response:
+            lane.put(*chunks)
+            lane.flush()
+            rule.run_control()  # with acks=0, there is no response to wait for
+            return True
         if rule.side != rules.REQUEST or rule.do == rules.ERROR:
             return False
         self._send(rule, lane, lane.hold(), chunks)
@@ -183,7 +188,9 @@ class Faults:
         held.data, held.bytes_per_s, held.close_after = effect.chunks, effect.bytes_per_s, effect.closes_connection
         if effect.delay_ms or effect.bytes_per_s:
             self._note_delay(rule, lane, held)
-        if effect.is_held:
+        if rule.do == rules.RUN:
+            rule.run_control().then(lambda _: lane.ready(held))
+        elif effect.is_held:
             self._held.append((rule, lane, held))
         elif effect.delay_ms:
             lane.ready_after(held, effect.delay_ms)

@@ -88,6 +88,10 @@ class HttpService(Service):
         """Return whether the request must wait while the broker pauses client requests, such as during a `reset`."""
         return False
 
+    def intercept(self, request: Request, following: Handler) -> Response | Reply[Response]:
+        """Act as middleware for the requests from the service's port, but not for direct calls of `respond`."""
+        return following(request)
+
     def respond(self, request: Request) -> Response | Reply[Response]:
         """Handle a request. If services share the port, only requests for this service's `paths` arrive here."""
         raise NotImplementedError
@@ -110,7 +114,10 @@ class HttpPort(Service):
     ) -> None:
         """Create the port without opening it. `access` is None if the services need neither TLS nor authentication."""
         self._address, self._services, self._access = address, services, access
-        handlers = [_held(broker, service, _measured(service, broker.clock, access)) for service in services]
+        handlers = [
+            _held(broker, service, pipeline([service.intercept], _measured(service, broker.clock, access)))
+            for service in services
+        ]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
         steps: list[Step] = [sites]
         if access is not None:

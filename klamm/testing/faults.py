@@ -55,9 +55,10 @@ class Fault:
         return self.hits
 
     def failure(self) -> str:
-        """Return an explanation if a required rule was never applied, and otherwise an empty string."""
+        """Return an explanation if a required rule was never applied or its control has failed, and otherwise ""."""
         state = self._state()
-        return "" if state["hits"] or state["hits_before_reset"] or state["is_optional"] else state["text"]
+        is_missed = not (state["hits"] or state["hits_before_reset"] or state["is_optional"])
+        return state["text"] if is_missed or state["failure"] else ""
 
     def __enter__(self) -> Self:
         self.has_block = True

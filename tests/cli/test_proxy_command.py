@@ -206,6 +206,10 @@ def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_
         (["show", "t", "--show", "none"], "requires --show summary"),
         (["replay"], "replay requires a trace"),
         (["replay", __file__], "line 1"),
+        (["--listen", ":0", "--to", ":1", "--fault", "api=SchemaRegistry,do=hold"], "support api=SchemaRegistry"),
+        (["--listen", ":0", "--to", ":1", "--fault", "method=GET,do=hold"], "method requires api=SchemaRegistry"),
+        (["--listen", ":0", "--to", ":1", "--fault", "follower=2,do=hold"], "does not support follower"),
+        (["--listen", ":0", "--to", ":1", "--fault", "do=run,control=clear"], "does not support do=run"),
     ],
 )
 def test_refused(arguments: list[str], word: str, capsys: pytest.CaptureFixture[str]) -> None:

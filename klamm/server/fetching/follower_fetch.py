@@ -55,6 +55,14 @@ def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> Fet
     return reading.begin(now_ms)
 
 
+def end_waiting_fetches(broker: Broker) -> None:
+    """Respond now to all waiting fetches of followers, so that only new requests can get later records."""
+    watchers = [each for partition in broker.replicas for each in partition.followers.values()]
+    for watcher in watchers:
+        if isinstance(watcher, FollowerPartition) and watcher.session.waiting is not None:
+            watcher.session.waiting.finish()
+
+
 class _FollowerFetch:
     """One Fetch request of a follower. It implements `WaitingFollowerFetch`, so that its session can wake it up."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from klamm.faults import rules
 from klamm.faults.effects import effect_on
@@ -16,6 +16,8 @@ from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
+from klamm.server.fetching.follower_fetch import end_waiting_fetches
+from klamm.server.network.request_counts import follower_id_of, is_node
 from klamm.server.topic_listing import ImageNames
 from klamm.tuples import NamedTuple
 
@@ -36,9 +38,11 @@ if TYPE_CHECKING:
 AWAITING_RULES: Final = "rules"
 """The `reason` that a restarted node passes to `hold_clients` to pause client requests.
 
-The requests stay paused until the control API has restored the node's fault rules.
+The requests stay paused until the control API has restored the node's fault rules. Unlike other pauses, this one also
+applies to the fetches of followers, because a rule may cut them off.
 """
 _MISSES_MAX: Final = 20
+_PATH_SHOWN: Final = 200
 
 
 class _Request(NamedTuple):
@@ -58,8 +62,13 @@ def faults_of(broker: Broker) -> BrokerFaults:
 
 
 def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
-    """Apply the fault rules in `given` to all further client requests. The rules come from `broker_rules`."""
+    """Apply the fault rules in `given` to all further client requests. The rules come from `broker_rules`.
+
+    If a rule runs a control, client requests are paused until the controls have taken over the rules.
+    """
     faults_of(broker).replace(given)
+    if any(rule.do == rules.RUN for rule in given):
+        hold_clients(broker, AWAITING_RULES)
 
 
 def hold_clients(broker: Broker, reason: str = "") -> Callable[[], None]:
@@ -96,11 +105,14 @@ class BrokerFaults:
         self.decide: Callable[[list[Candidate], Callable[[], str]], list[Candidate] | Reply[list[Candidate]]] = decide
         self.underway = Counter[int]()
         """For each rule id, the number of matched requests on which the fault has not taken effect yet."""
-        self.lost = WeakSet["Connection"]()
-        """The connections on which a rule has dropped a request and disconnected the client.
+        self.lost = WeakKeyDictionary["Connection", str]()
+        """The connections whose remaining requests must not be served, each with the reason.
 
-        Later requests on these connections must not be served.
+        For example, a rule has dropped an earlier request and disconnected the client.
         """
+        self.stalled = WeakKeyDictionary["Connection", "dict[int, Rule]"]()
+        """Connection -> API key -> the rule that has dropped or held the latest request of that API."""
+        self.registry_rules: list[Rule] = []
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), FetchSessionTracker(self._session))
         self._states: dict[Rule, _State] = {}
         self._holds: dict[str, Collection[int] | None] = {}
@@ -119,9 +131,13 @@ class BrokerFaults:
     def replace(self, given: Sequence[Rule]) -> None:
         """Replace the rules, and release the requests that removed rules were holding or delaying."""
         before, self._has_had_rules = self._states, True
+        has_new_follower_rule = any(rule.followers is not None and rule not in before for rule in given)
         self._rules.replace(given)
         self._states = {rule: before.pop(rule) if rule in before else _State() for rule in given}
+        self.registry_rules = [rule for rule in given if rule.registry is not None]
         self._publish()
+        if has_new_follower_rule and self.broker.config.is_broker:
+            end_waiting_fetches(self.broker)
         for held in [held for state in before.values() for held in state.held]:
             self.broker.runtime.steps.queue(partial(held.resolve, None))
 
@@ -153,9 +169,9 @@ class BrokerFaults:
         """Return whether client requests of this API are paused. None stands for a request to an HTTP service."""
         return any(api_keys is None or api_key in api_keys for api_keys in self._holds.values())
 
-    def admitted(self, api_key: int | None) -> Work[None]:
-        """Wait until client requests of this API are no longer paused."""
-        while self.is_held(api_key):
+    def admitted(self, api_key: int | None, *, is_follower: bool = False) -> Work[None]:
+        """Wait until the requests of this API are no longer paused, for clients or for followers."""
+        while AWAITING_RULES in self._holds if is_follower else self.is_held(api_key):
             yield self._holds_changed
             yield  # spread the released requests over event loop iterations, as there may be many
 
@@ -170,15 +186,30 @@ class BrokerFaults:
         Only such requests have to be passed to `fault_for`.
         """
         header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
+        if is_node(context.client_id):
+            follower_id = follower_id_of(context.client_id)
+            if follower_id < 0 or context.api_key != apis.FETCH:
+                return False
+            return AWAITING_RULES in self._holds or self._may_match_follower(context, follower_id)
         is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
         is_needed |= context.api_key == apis.OFFSET_COMMIT and self._commit_rule is not None
         for rule, state in self._states.items():
             if rule.matches_header(*header):
                 is_needed = True
-            else:
+            elif rule.followers is None:
                 is_near = rule.api_keys is None or context.api_key in rule.api_keys
                 self._note(state.near_misses if is_near else state.others, context)
         return is_needed or self.is_held(context.api_key)
+
+    def _may_match_follower(self, context: RequestContext, follower_id: int) -> bool:
+        header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
+        is_needed = False
+        for rule, state in self._states.items():
+            if rule.matches_header(*header, follower_id):
+                is_needed = True
+            elif rule.followers is not None:
+                self._note(state.near_misses, context)
+        return is_needed
 
     def _note(self, misses: dict[str, None], context: RequestContext, items: Sequence[Item] = ()) -> None:
         if len(misses) < _MISSES_MAX:
@@ -207,14 +238,17 @@ class BrokerFaults:
         self, context: RequestContext, message: Message, connection: Connection | None
     ) -> Work[InjectedFault | None]:
         """Return the fault to inject into a request, or None. Raises ProtocolError if the connection must be closed."""
-        yield from self.admitted(context.api_key)
-        if connection in self.lost:
-            raise ProtocolError("a fault rule has closed the connection")
+        follower_id = follower_id_of(context.client_id)
+        yield from self.admitted(context.api_key, is_follower=follower_id >= 0)
+        if connection is not None:
+            if connection in self.lost:
+                raise ProtocolError(self.lost[connection])
+            self.stalled.get(connection, {}).pop(context.api_key, None)
         request = _Request(context.api_key, context.api_version, context.client_id, message)
         rule_for = self._commit_rule if request.api_key == apis.OFFSET_COMMIT else None
         if rule_for is not None and connection is not None and (rejection := rule_for(connection, message)):
             return InjectedFault(self, [rejection], request, None, connection)
-        match = self._rules.match(context.connection_id, request, self.broker.node_id)
+        match = self._rules.match(context.connection_id, request, self.broker.node_id, follower_id)
         for rule in match.missed:
             if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
                 self._note(misses, context, match.items)
@@ -227,6 +261,27 @@ class BrokerFaults:
             self._publish()  # the next request must repair the share session, even if the rule is gone by then
         request = request._replace(message=match.request or message)
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
+
+    def registry_rule_for(self, method: str, path: str) -> Work[Rule | None]:
+        """Count a request to the Schema Registry, and return the rule that applies to it, if any."""
+        node_id, candidates = self.broker.node_id, []
+        request = f"{method} {path[:_PATH_SHOWN]} at the Schema Registry of node {node_id}"
+        for rule in self.registry_rules:
+            assert rule.registry is not None
+            if rule.registry.matches(method, path) and (rule.nodes is None or node_id in rule.nodes):
+                candidates.append(Candidate(rule, None))
+            elif len(misses := self._states[rule].near_misses) < _MISSES_MAX:
+                misses[request] = None
+        applied = (yield from waited(self.decide(candidates, lambda: request))) if candidates else []
+        return applied[0].rule if applied else None
+
+    def stalled_connections(self, api_keys: Collection[int]) -> set[Connection]:
+        """Return the connections on which a current rule has dropped or holds the latest request of such an API."""
+        return {
+            connection
+            for connection, by_api in self.stalled.items()
+            if any(api_key in api_keys and rule in self._states for api_key, rule in by_api.items())
+        }
 
     def hold(self, rule: Rule, delay_ms: float | None) -> Work[None]:
         """Hold up a request until `rule` is removed, or until `delay_ms` has passed if that is not None."""
@@ -313,19 +368,24 @@ class InjectedFault:
 
     def on_response_bytes(self, chunks: Encoded) -> Work[Encoded]:
         """Apply the fault to the encoded response, and return the chunks that the client gets."""
-        if chunks and self._rule is not None and self._rule.side == rules.RESPONSE:
-            return (yield from self._sent(self._rule, chunks))
+        rule = self._rule
+        if rule is not None and rule.side == rules.RESPONSE and (chunks or rule.do == rules.RUN):
+            return (yield from self._sent(rule, chunks))
         return chunks
 
     def _sent(self, rule: Rule, chunks: Encoded) -> Work[Encoded]:
         self.mark_applied()
         effect, connection = effect_on(rule, chunks, self._faults.broker.entropy), self._connection
         delay_ms = 1000 * sum(map(len, chunks)) / effect.bytes_per_s if effect.bytes_per_s else effect.delay_ms
-        if delay_ms or effect.is_held:
+        if connection is not None and rule.do in (rules.DROP, rules.HOLD):
+            self._faults.stalled.setdefault(connection, {})[self._request.api_key] = rule
+        if rule.do == rules.RUN:
+            yield rule.run_control()
+        elif delay_ms or effect.is_held:
             yield from self._faults.hold(rule, delay_ms or None)
         if effect.closes_connection:
             if connection is not None and rule.side == rules.REQUEST:
-                self._faults.lost.add(connection)
+                self._faults.lost[connection] = "a fault rule has closed the connection"
             elif connection is not None and effect.chunks:
                 connection.send(list(effect.chunks))
             raise _closing(rule)

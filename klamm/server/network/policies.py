@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from klamm.server.network.request_counts import is_node
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -46,7 +45,7 @@ class Policies(NamedTuple):
         quotas, faults = self.quotas, self.faults
         if quotas is not None and not quotas.limits(context):
             quotas = None
-        if faults is not None and (is_node(context.client_id) or not faults.may_match(context)):
+        if faults is not None and not faults.may_match(context):
             faults = None
         return self._replace(quotas=quotas, faults=faults)
 

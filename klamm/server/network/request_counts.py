@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from klamm.kproto.request import RequestContext
 
-_FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
+_FETCHER: Final = re.compile(r"broker-(\d+)-fetcher-\d+")
 """The pattern of the client id in a follower's Fetch requests. Kafka's followers use the same form."""
 _OTHER_WORK: Final = "klamm-node-"
 """The client id prefix of the requests that nodes send to brokers, apart from follower fetches."""
@@ -45,6 +45,12 @@ class RequestCounts:
 
 def is_follower(client_id: str | None) -> bool:
     return client_id is not None and _FETCHER.fullmatch(client_id) is not None
+
+
+def follower_id_of(client_id: str | None) -> int:
+    """Return the broker id in the client id of a follower's fetcher, or -1 for any other client id."""
+    match = _FETCHER.fullmatch(client_id or "")
+    return -1 if match is None else int(match[1][:10])
 
 
 def is_node(client_id: str | None) -> bool:

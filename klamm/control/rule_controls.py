@@ -1,0 +1,137 @@
+"""Checks and runs the controls of fault rules with `do=run`. They run in the controlling process, like any control."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import shlex
+from collections import Counter
+from collections.abc import Collection, Iterator
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.arguments import checked_arguments, duration_ms
+from klamm.control.command_line import parse_arguments
+from klamm.control.declarations import CONTROLS
+from klamm.control.errors import CONFLICT, ControlError
+from klamm.control.member_tracker import MEMBER_APIS
+from klamm.faults.rules import RUN, Rule, RuleError, checked_rule
+from klamm.kproto import apis
+from klamm.runtime.reply import Reply
+from klamm.runtime.tasks import spawn
+
+if TYPE_CHECKING:
+    from klamm.control.call import ControlledCluster
+
+_WAIT_FOR_REQUESTS: Final = ("reset", "snapshot", "restore")
+_COORDINATOR_APIS: Final = MEMBER_APIS | {apis.OFFSET_COMMIT, apis.OFFSET_FETCH}
+"""The APIs whose requests share a connection with a member's heartbeats."""
+
+
+def control_of(rule: Rule) -> tuple[str, dict[str, Any]]:
+    """Return the name and the arguments of a rule's control. Raises RuleError if the control cannot work."""
+    try:
+        name, arguments = _parsed(rule)
+        _check_arguments(name, arguments)
+    except (ValueError, ControlError) as error:
+        raise RuleError(f"invalid control: {error}") from None
+    if name in _WAIT_FOR_REQUESTS:
+        raise RuleError(f"a rule cannot run {name}, because {name} would wait for the request that the rule pauses")
+    if (
+        name == "rebalance"
+        and (rule.api_keys is None or rule.api_keys & _COORDINATOR_APIS)
+        and fnmatchcase(arguments["group"], rule.group or "*")
+    ):
+        raise RuleError(
+            "a rule cannot run rebalance at a member's request, because the paused member could not rejoin: "
+            "run expel instead, or select another api"
+        )
+    return name, arguments
+
+
+def _parsed(rule: Rule) -> tuple[str, dict[str, Any]]:
+    assert rule.control is not None
+    words = shlex.split(rule.control) if isinstance(rule.control, str) else [rule.control.get("name")]
+    if not words or not isinstance(name := words[0], str) or name not in CONTROLS:
+        problem = f"there is no control {words[0]!r:.80}" if words and words[0] else "its name is missing"
+        raise ValueError(f"{problem}; the controls are {', '.join(CONTROLS)}")
+    if isinstance(rule.control, str):
+        return name, parse_arguments(name, [str(word) for word in words[1:]])
+    return name, {str(key): value for key, value in rule.control.items() if key != "name" and value is not None}
+
+
+def _check_arguments(name: str, arguments: dict[str, Any]) -> None:
+    for key, value in arguments.items():
+        if isinstance(value, Iterator):
+            raise ValueError(f"{key} must be a list, because an iterator can be read only once")
+    given = dict(arguments)
+    duration_ms("timeout", given.pop("timeout", 0))
+    checked_arguments(name, CONTROLS[name].parameters, given)
+    if name == "fault" and (added := checked_rule(given)).do == RUN:
+        control_of(added)
+
+
+def check_offered(cluster: ControlledCluster, name: str) -> None:
+    """Raise ControlError if the cluster's engine lacks the control."""
+    cluster.offered(name, _dispatch().function_of(name))
+
+
+def _dispatch() -> Any:
+    """Import `dispatch.py` by name, because it is above the controls' implementations."""
+    return importlib.import_module("klamm.control.dispatch")
+
+
+class RuleRuns:
+    """The controls that a cluster's rules have started. `finished` counts the completed runs of each rule."""
+
+    def __init__(self) -> None:
+        self.finished = Counter[Rule]()
+        self.errors: dict[Rule, ControlError] = {}
+        """The first error of each rule whose control has failed."""
+        self._running: dict[asyncio.Task[None], tuple[Rule, str]] = {}
+
+    def start(self, cluster: ControlledCluster, rule: Rule) -> Reply[None]:
+        """Start a rule's control. The reply resolves when the control has ended, even if it has failed."""
+        name, arguments = _parsed(rule)
+        ended = Reply[None]()
+        task = spawn(self._run(cluster, rule, name, arguments), f"run the control of fault {rule.id}")
+        self._running[task] = rule, name
+        task.add_done_callback(partial(self._on_end, ended))
+        return ended
+
+    async def _run(self, cluster: ControlledCluster, rule: Rule, name: str, arguments: dict[str, Any]) -> None:
+        try:
+            await _dispatch().run_control(cluster, name, arguments)
+        except ControlError as error:
+            self.errors.setdefault(rule, error)
+        except Exception as error:
+            self.errors.setdefault(rule, ControlError(CONFLICT, repr(error)))
+            raise
+
+    def _on_end(self, ended: Reply[None], task: asyncio.Task[None]) -> None:
+        rule, _ = self._running.pop(task)
+        self.finished[rule] += not task.cancelled()
+        ended.resolve(None)
+
+    def is_running(self, rule: Rule) -> bool:
+        return any(each is rule for each, _ in self._running.values())
+
+    async def end(self, removed: Collection[Rule], *, is_reset: bool) -> None:
+        """Wait for the controls of rules that have been removed, so that their outcome is known.
+
+        A `wait` is cancelled instead. A reset also cancels the other controls that may be interrupted, because they can
+        depend on the clients that it has paused, and the exclusive controls, which are still queued behind it.
+        """
+        if asyncio.current_task() in self._running:  # a rule's control is `clear`, which must not wait for itself
+            return
+        tasks = {task: name for task, (rule, name) in self._running.items() if is_reset or rule in removed}
+        for task, name in tasks.items():
+            if name == "wait" or (is_reset and (CONTROLS[name].is_cancellable or CONTROLS[name].is_exclusive)):
+                task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+
+    def forget(self, rule: Rule) -> None:
+        self.finished.pop(rule, None)
+        self.errors.pop(rule, None)
