@@ -10,7 +10,7 @@ from klamm.server.network.request_counts import RequestCounts, is_service
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from klamm.client.channel import Channels
     from klamm.coordinators.groups.group_coordinator import GroupCoordinator
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from klamm.server.producer_ids import ProducerIds
     from klamm.server.replication.replicas import Replicas
     from klamm.server.replication.transaction_verification import TransactionVerification
+    from klamm.server.security.sasl.token_expiry import TokenExpiry
     from klamm.server.shares.end_offsets import Partitions
     from klamm.server.shares.share_partitions import SharePartitions
     from klamm.server.shares.state_client import ShareStateClient
@@ -84,6 +85,7 @@ class Broker:
         "request_counts",
         "runtime",
         "settings",
+        "token_expiries",
         "topics",
         "verification",
         "version_limits",
@@ -103,6 +105,8 @@ class Broker:
     listeners: NodeListeners
     policies: Policies | None
     """The authorizer, quotas, fault rules and observers that apply to requests, or None if there are none."""
+    token_expiries: Sequence[TokenExpiry]
+    """The OAuth tokens that a test has expired with the `expire_tokens` control."""
     replicas: Replicas
     topics: TopicCreation
     new_groups: Callable[[], GroupCoordinator]
@@ -163,6 +167,7 @@ class Broker:
         self._streams_topics = None
         self._transactions = None
         self.policies = None
+        self.token_expiries = ()
         self.fetch_max_wait_ms = 0x7FFFFFFF
         self.is_lenient = False
         self.version_limits = None

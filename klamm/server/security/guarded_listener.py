@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.listeners import Endpoint
     from klamm.server.network.listener import RequestServer
+    from klamm.server.security.sasl.server import SaslServer
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +25,8 @@ class ListenerGuard:
         self.settings, self._clock = settings, broker.clock
         self._broker = broker
         self.tls = self.sasl = None
+        self.sasl_server: SaslServer | None = None
+        """The server that has the SASL sessions. `around` creates it."""
         self.mapping_rules = []
         if settings.protocol.endswith("SSL"):
             from klamm.server.security.tls.context import CurrentTls
@@ -46,8 +49,10 @@ class ListenerGuard:
             from klamm.server.security.sasl.server import SaslServer
 
             if server.listener_name in self._broker.config.listeners.controller_names:
-                return SaslServer(server, self.sasl, self._clock)
-            return SaslServer(server, self.sasl, self._clock, self._broker.highest_version)
+                self.sasl_server = SaslServer(server, self.sasl, self._clock)
+            else:
+                self.sasl_server = SaslServer(server, self.sasl, self._clock, self._broker.highest_version)
+            return self.sasl_server
         from klamm.server.security.tls.server import CertificateServer
 
         return CertificateServer(server, self.mapping_rules)

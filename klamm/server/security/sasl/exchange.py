@@ -20,6 +20,13 @@ class AuthenticationError(Exception):
         self.message = message
 
 
+class BearerToken(NamedTuple):
+    """What identifies an OAuth token without revealing it. `issued_ms` is its `iat` claim, if it has one."""
+
+    issued_ms: int | None
+    digest: bytes
+
+
 class Identity(NamedTuple):
     """An authenticated client's identity, with a principal such as `User:alice`."""
 
@@ -28,6 +35,8 @@ class Identity(NamedTuple):
     """When the credentials expire, as a Unix time in milliseconds."""
     is_token: bool = False
     """Whether a delegation token was used."""
+    bearer: BearerToken | None = None
+    """The OAuth token that was used, if any."""
 
 
 class Exchange(Protocol):

@@ -74,9 +74,10 @@ def _mechanism(broker: Broker, settings: ListenerSettings) -> Mechanism:
 
         return partial(ScramExchange, code, credential, lambda: entropy.uuid().hex(), entropy.uuid(), usual)
     if name == OAUTHBEARER:
-        return partial(
-            OAuthBearerExchange, _tokens(broker, settings, jaas.options_of(modules, "OAuthBearerLoginModule"))
-        )
+        from klamm.server.security.sasl.token_expiry import validate_unexpired
+
+        validate = _tokens(broker, settings, jaas.options_of(modules, "OAuthBearerLoginModule"))
+        return partial(OAuthBearerExchange, partial(validate_unexpired, broker, validate))
     if name == GSSAPI:
         from klamm.server.security.sasl.kerberos import Keytab
         from klamm.server.security.sasl.kerberos_names import parse_kerberos_rules

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from klamm.runtime.reply import Reply
-from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+from klamm.server.security.sasl.exchange import AuthenticationError, BearerToken, Identity
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
@@ -32,6 +32,7 @@ class Token(NamedTuple):
     principal: str
     """The user name, without the `User:` prefix."""
     expires_ms: int
+    bearer: BearerToken | None = None
 
 
 Validate = Callable[[str], Token | Reply[Token]]
@@ -89,7 +90,7 @@ class OAuthBearerExchange:
                 f"from the token's principal name ({token.principal})"
             )
             raise AuthenticationError(reason, reason)
-        self.identity = Identity(f"User:{token.principal}", token.expires_ms)
+        self.identity = Identity(f"User:{token.principal}", token.expires_ms, bearer=token.bearer)
         return b""
 
     def _refuse(self, error: InvalidTokenError) -> bytes:

@@ -53,10 +53,27 @@ class SaslSettings(NamedTuple):
     """How long the response to a failed authentication is delayed."""
 
 
+class Session(NamedTuple):
+    """An authenticated connection. `client_id` is that of its SaslHandshake request."""
+
+    identity: Identity
+    client_id: str | None
+
+
 class _Client:
     """The authentication state of one connection."""
 
-    __slots__ = ("exchange", "expires_ms", "has_headers", "identity", "mechanism", "repeated_ms", "state", "timer")
+    __slots__ = (
+        "client_id",
+        "exchange",
+        "expires_ms",
+        "has_headers",
+        "identity",
+        "mechanism",
+        "repeated_ms",
+        "state",
+        "timer",
+    )
 
     def __init__(self, timer: Timer) -> None:
         """Create the state. `timer` closes the connection if the client does not authenticate in time."""
@@ -64,6 +81,7 @@ class _Client:
         self.state = _State.VERSIONS
         self.exchange: Exchange | None = None
         self.mechanism = ""
+        self.client_id: str | None = None
         self.identity: Identity | None = None
         """The last authenticated identity. It is kept during re-authentication."""
         self.has_headers = False
@@ -127,6 +145,16 @@ class SaslServer:
             return Reply()
         return self._greet(connection, client, frame)
 
+    def session(self, connection: Connection) -> Session | None:
+        """Return a connection's session, or None until its client has authenticated."""
+        client = self._clients.get(connection.id)
+        return None if client is None or client.identity is None else Session(client.identity, client.client_id)
+
+    def expire_session(self, connection: Connection) -> None:
+        """End a connection's session now, as if its lifetime were over."""
+        self._clients[connection.id].expires_ms = float("-inf")
+        connection.shortcut = None
+
     # -- the steps
 
     def _greet(self, connection: Connection, client: _Client, frame: memoryview) -> Encoded | Reply[Encoded]:
@@ -148,7 +176,7 @@ class SaslServer:
         if client.identity is not None and mechanism != client.mechanism:
             raise ProtocolError(f"a client of {client.mechanism} cannot authenticate again with {mechanism}")
         client.state, client.mechanism, client.exchange = _State.EXCHANGE, mechanism, mechanisms[mechanism]()
-        client.has_headers = version >= 1
+        client.has_headers, client.client_id = version >= 1, client_id
         return _encoded(response, version, correlation_id)
 
     def _continue(self, connection: Connection, client: _Client, frame: bytes) -> Encoded | Reply[Encoded]:
