@@ -43,6 +43,8 @@ Deadlines that are close together then share a step, which limits the number of 
 
 _Transaction = tuple[str, int]
 """A transactional id, and the start time of its transaction."""
+_Offset = tuple[str, str, int]
+"""The group id, topic and partition of a committed offset."""
 
 
 class ClusterAges:
@@ -57,6 +59,7 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
     await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))
     begun_ms, members, logs = call.cluster.clock.time_ms(), await _members(call), await positions(call)
+    offsets = await _offsets(call)
     aborted: set[_Transaction] = set()
     added_ms = 0
     try:
@@ -68,6 +71,7 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
             added_ms += step_ms
             await _add(call, step_ms, aborted)
         logs_after, members_after = await positions(call), await _members(call)
+        offsets -= await _offsets(call)
         await await_followers(call, logs_after)
     except TimeoutError:
         call.waits_for(f"{call.missing and call.missing.reason}; it has added {added_ms} of {by} ms")
@@ -81,6 +85,7 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
             for key, log in logs.items()
             if key in logs_after and log.topic not in INTERNAL_TOPICS
         ),
+        "expired_offsets": len(offsets),
     }
 
 
@@ -128,6 +133,10 @@ async def _next_millisecond(call: ControlCall) -> int:
 async def _members(call: ControlCall) -> dict[MemberKey, bool]:
     by_broker = await call.retry(lambda: call.run_on_brokers(group_timers.members))
     return {key: is_alive for of_broker in by_broker for key, is_alive in of_broker.items()}
+
+
+async def _offsets(call: ControlCall) -> set[_Offset]:
+    return {key for of_broker in await call.retry(lambda: call.run_on_brokers(_committed)) for key in of_broker}
 
 
 async def _add(call: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
@@ -183,6 +192,17 @@ def _check_taken_over(context: NodeContext, down: Collection[int]) -> Work[None]
         if node_id in down:
             raise NotYet(f"the controller has not noticed that broker {node_id} is down")
     yield from check_loaded(context)
+
+
+def _committed(context: NodeContext) -> Work[list[_Offset]]:
+    yield from check_loaded(context)
+    keys: list[_Offset] = []
+    for shard in context.broker.groups.runtime.shards if context.broker.has_groups else ():
+        for group_id in shard.offset_table.groups():
+            topics = shard.offset_table.topics(group_id)
+            keys += [(group_id, topic, index) for topic, partitions in topics.items() for index in partitions]
+            yield
+    return keys
 
 
 def _leader_epochs(context: NodeContext) -> dict[PartitionKey, int]:

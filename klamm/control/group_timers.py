@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 class _Shard:
     """A snapshot of the members and timers of one group coordinator shard."""
 
-    def __init__(self, context: NodeContext, active: ActiveShard[GroupShard], waiting: set[MemberKey]) -> None:
-        self._tracker, self._waiting = context.singleton(MemberTracker), waiting
+    def __init__(self, context: NodeContext, active: ActiveShard[GroupShard], known: dict[MemberKey, bool]) -> None:
+        self._tracker, self._known = context.singleton(MemberTracker), known
         self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
         self.timers = active.driver.timers
 
@@ -37,8 +37,8 @@ class _Shard:
 
         Returns None if that is unknown, because the member has sent no request to this coordinator.
         """
-        if member in self._waiting:
-            return True
+        if member in self._known:
+            return self._known[member]
         is_alive, group = self._tracker.is_alive(member, self._loaded_ms), self._groups.get(member[0])
         if is_alive is None and isinstance(group, ClassicGroup) and member[1] in group.members:
             # The first JoinGroup of a static member, or of an old client, has no member id.
@@ -60,9 +60,15 @@ class _Shard:
         return any(self.is_alive((group.group_id, member_id)) for member_id in missing)
 
 
+def _known_liveness(context: NodeContext) -> dict[MemberKey, bool]:
+    """Map the members that wait for a response to True, and those that a fault rule has cut off to False."""
+    tracker = context.singleton(MemberTracker)
+    return dict.fromkeys(tracker.waiting(), True) | dict.fromkeys(tracker.cut_off(), False)
+
+
 def _shards(context: NodeContext) -> list[_Shard]:
-    waiting = context.singleton(MemberTracker).waiting()
-    return [_Shard(context, active, waiting) for active in context.broker.groups.runtime.active if active.shard.groups]
+    known = _known_liveness(context)
+    return [_Shard(context, active, known) for active in context.broker.groups.runtime.active if active.shard.groups]
 
 
 def members(context: NodeContext) -> Work[dict[MemberKey, bool]]:
@@ -76,10 +82,10 @@ def members(context: NodeContext) -> Work[dict[MemberKey, bool]]:
 
 def check_known(context: NodeContext, by_ms: int) -> Work[None]:
     """Raise NotYet if advancing by `by_ms` could expire a member that may still be looking for its new coordinator."""
-    waiting, now_ms = context.singleton(MemberTracker).waiting(), context.broker.clock.monotonic_ms()
+    known, now_ms = _known_liveness(context), context.broker.clock.monotonic_ms()
     for active in context.broker.groups.runtime.active:
         if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
-            shard = _Shard(context, active, waiting)
+            shard = _Shard(context, active, known)
             delays_ms = shard.timers.delays_ms()
             for member in shard.members:
                 if shard.is_alive(member) is None and delays_ms.get(("session", *member), 0) <= by_ms + SILENCE_MS:

@@ -131,6 +131,15 @@ class MemberTracker:
         requests: list[Any] = [call.request for each, call in self._pending.items() if _is_open(each)]
         return {(request.group_id, request.member_id) for request in requests if request is not None}
 
+    def cut_off(self) -> set[MemberKey]:
+        """Return the members whose latest join, sync or heartbeat a fault rule has dropped or is holding."""
+        faults = self._broker.policies and self._broker.policies.faults
+        if not faults or not (stalled := faults.stalled_connections(MEMBER_APIS)):
+            return set()
+        held: list[Any] = [call.request for each, call in self._pending.items() if each in stalled]
+        members = {(request.group_id, request.member_id) for request in held if request is not None}
+        return members | {member for member, heard in self._heard.items() if heard.connection in stalled}
+
     def is_alive(self, member: MemberKey, since_ms: float) -> bool | None:
         """Return whether the member is connected and has not left its group.
 

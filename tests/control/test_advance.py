@@ -3,6 +3,9 @@
 import time
 
 import pytest
+import time_machine
+from kafka import KafkaProducer
+from kafka.errors import InvalidTimestampError
 
 from compat.harness.waiting import wait_until
 from klamm.kproto.records import batches
@@ -17,12 +20,19 @@ from tests.control.timer_scenarios import (
     HeartbeatMember,
     World,
     join,
+    request_of,
     settings,
 )
 
 MINUTE_MS = 60_000
 CONFIG = settings(MINUTE_MS)
-NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}
+NOTHING = {
+    "expired_members": 0,
+    "kept_members": 0,
+    "aborted_transactions": 0,
+    "deleted_records": 0,
+    "expired_offsets": 0,
+}
 
 
 def world_of(cluster):
@@ -59,7 +69,7 @@ def test_the_result_counts_what_has_happened(cluster, world):
         dead.wire.close()
     assert cluster.advance(0) == cluster.advance("9m") == NOTHING | {"kept_members": 5}
     counts = {"expired_members": 2, "kept_members": 3, "aborted_transactions": 1, "deleted_records": 4}  # and a marker
-    assert cluster.advance("8d") == counts
+    assert cluster.advance("8d") == NOTHING | counts
     assert cluster.advance("100000h") == NOTHING | {"kept_members": 3}
 
 
@@ -112,6 +122,52 @@ def test_log_append_time_and_the_check_of_timestamps_stay_in_real_time(cluster, 
     assert [world.produce("a", age=age) for age in (0, AFTER, -AFTER)] == ["NONE", *["INVALID_TIMESTAMP"] * 2]
     produce(cluster, "stamped", b"a")
     assert cluster.records("stamped")[0].timestamp <= time.time() * 1000
+
+
+def test_the_result_counts_expired_offsets(cluster, world):
+    world.create_topic()
+    world.commit()
+    assert [cluster.advance(by)["expired_offsets"] for by in ("1m", "8d", "8d")] == [0, 1, 0]
+
+
+@pytest.mark.parametrize("side", ["request", "response"])
+@pytest.mark.parametrize("do", ["drop", "hold"])
+@pytest.mark.parametrize("is_cleared", [False, True])
+def test_a_member_that_a_rule_cuts_off_is_not_alive(cluster, world, do, side, is_cleared):
+    world.create_topic()
+    cut_off, _ = join(world, "classic", 2)
+    rule = cluster.fault(do, api="Heartbeat", side=side)
+    cut_off.wire.send(request_of("Heartbeat", 3, **cut_off._identity()), 3)
+    cluster.wait(fault=rule)
+    if is_cleared:
+        rule.clear()
+    result = cluster.advance("1h")
+    assert (result["expired_members"], result["kept_members"]) == ((0, 2) if is_cleared else (1, 1))
+
+
+def test_a_producer_whose_clock_is_ahead_is_told_what_to_do(cluster):
+    def produce_in_two_days(topic):
+        producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)
+        try:
+            with time_machine.travel(time.time() + 2 * 86_400):
+                producer.send(topic, b"late").get(10)
+        finally:
+            producer.close()
+
+    def hints():
+        return [row for row in cluster.report()["warnings"] if "log.message.timestamp.type" in row["text"]]
+
+    cluster.create_topic("t")
+    cluster.create_topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
+    with pytest.raises(InvalidTimestampError):
+        produce_in_two_days("t")
+    assert not hints()
+    cluster.advance("2d")
+    with pytest.raises(InvalidTimestampError):
+        produce_in_two_days("t")
+    assert hints()
+    produce_in_two_days("stamped")
+    assert [cluster.advance(by)["deleted_records"] for by in ("6d", "2d")] == [0, 1]
 
 
 def test_after_a_move_a_member_gets_time_to_find_its_coordinator():

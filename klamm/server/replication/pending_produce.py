@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import Appended
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.replication.partition import Partition
+
+log = logging.getLogger(__name__)
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
 
@@ -48,6 +51,10 @@ _ORDINARY: Final = frozenset(
     }
 )
 """Errors that Kafka's metric for failed requests does not count."""
+_AFTER_ADVANCE: Final = (
+    "The control advance does not move the broker's clock. If the test has moved the producer's clock ahead, "
+    "start the cluster with log.message.timestamp.type=LogAppendTime"
+)
 
 
 def refuse(result: Result, error: KafkaError, partition: Partition | None) -> None:
@@ -67,6 +74,10 @@ def refuse(result: Result, error: KafkaError, partition: Partition | None) -> No
         result.error_message = error.message
     elif isinstance(error, InvalidRecords) and partition is not None:
         result.error_message, rows = error.in_response(f"{partition.topic}-{partition.index}")
+        if error.code == errors.INVALID_TIMESTAMP and partition.log.log_dir.ages.advances.times_ms:
+            result.error_message += f". {_AFTER_ADVANCE}"
+            # librdkafka does not show a response's message, but a failed test's report shows warnings.
+            log.warning("a record for %s has an invalid timestamp. %s", partition.topic, _AFTER_ADVANCE)
         result.record_errors = [
             Result.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=message)
             for index, message in rows
