@@ -21,6 +21,7 @@ from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.node_context import CLIENT_ID
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.launch.spec import CONTROL_PORT
+from klamm.schemas.exact_json import json_bytes, write_exact
 
 URL_VARIABLE: Final = "KLAMM_CONTROL"
 _DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
@@ -35,13 +36,14 @@ The result is printed as JSON. Exit status: 0 done, 1 failed or timed out, 2 inv
 
 examples:
   klamm control reset
+  klamm control produce orders key=alice value=tea headers=source=web
   klamm control wait group=billing lag=0 timeout=30
   klamm control fault lose_response api=Produce topic=orders
   klamm control advance 8d"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.epilog = _EPILOG.format(controls="\n".join(f"  {name:13} {row.summary}" for name, row in CONTROLS.items()))
+    parser.epilog = _EPILOG.format(controls="\n".join(f"  {name:16} {row.summary}" for name, row in CONTROLS.items()))
     parser.add_argument(
         "--url",
         help=f"the control port (default: ${URL_VARIABLE}, or {_DEFAULT_URL}, which must then belong to the cluster "
@@ -131,7 +133,7 @@ def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[s
     )
     authorization = kafka_authorization(settings)
     timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
-    target, request = f"/control/{quote(name)}", json.dumps(arguments).encode()
+    target, request = f"/control/{quote(name)}", json_bytes(write_exact(arguments))
     try:
         status, body = send(address, tls, timeout_s, "POST", target, request, authorization)
     except OSError as error:

@@ -257,8 +257,13 @@ def reset_offsets(
         group_type, before = CLASSIC, {}
     after = yield from find_positions(positions, before)
     if not is_preview:
-        yield from (_alter_share_offsets if group_type == SHARE else commit_offsets)(group_id, after)
+        yield from set_offsets(group_id, group_type, after)
     return {partition: (before.get(partition), offset) for partition, offset in after.items()}
+
+
+def set_offsets(group_id: str, group_type: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
+    """Set the offsets of an empty group. For a share group, they are its start offsets."""
+    return (_alter_share_offsets if group_type == SHARE else commit_offsets)(group_id, offsets)
 
 
 def _alter_share_offsets(group_id: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:

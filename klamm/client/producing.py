@@ -17,6 +17,7 @@ from klamm.client.routing import (
     find_topic,
     send_to_leaders,
 )
+from klamm.client.transactions import PRODUCE_VERSION, Transaction, add_partitions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
@@ -96,12 +97,23 @@ class Producer:
     Records without a key or partition are placed as by Kafka's sticky partitioner: one `produce` call sends them all to
     the same partition, and the next call uses the next partition. The first call uses `first_partition` modulo the
     partition count.
+
+    With a `transaction`, all records become part of it. The caller must end it.
     """
 
-    def __init__(self, topic: str, first_partition: int, *, acks: int = -1, compression: int = 0) -> None:
+    def __init__(
+        self,
+        topic: str,
+        first_partition: int,
+        *,
+        acks: int = -1,
+        compression: int = 0,
+        transaction: Transaction | None = None,
+    ) -> None:
         self._topic, self._acks, self._compression = topic, acks, compression
         self._any_partition = first_partition
-        self._producer_id = self._epoch = -1
+        self._transaction = transaction
+        self._producer_id, self._epoch = (-1, -1) if transaction is None else transaction[1:3]
         self._sequences: dict[TopicPartition, int] = {}
 
     def make_idempotent(self) -> Operation[None]:
@@ -122,12 +134,21 @@ class Producer:
                 if error.code not in COORDINATOR_MOVED or not (yield backoff):
                     return
 
+    def partitions_for(self, records: Sequence[NewRecord]) -> Operation[list[TopicPartition]]:
+        """Return the partitions to which the next `produce` call would write these records."""
+        any_partition = self._any_partition
+        queues = yield from self._batches(records, 0)
+        self._any_partition = any_partition
+        return list(queues)
+
     def produce(self, records: Sequence[NewRecord], now_ms: int) -> Operation[Results]:
         """Produce records, and return an `Appended` or a KafkaError for each.
 
         KafkaError is raised only if the topic lookup fails.
         """
         queues = yield from self._batches(records, now_ms)
+        if self._transaction is not None:
+            yield from add_partitions(self._transaction, queues)
         results: Results = [KafkaError(errors.UNKNOWN_SERVER_ERROR)] * len(records)
         while queues:
             batches, size = {}, 0
@@ -139,7 +160,7 @@ class Producer:
             for partition, row in (yield from self._append(batches)).items():
                 needs_new_id |= self._settle(partition, batches[partition], row, queues[partition], results)
                 yield
-            if needs_new_id and self._producer_id >= 0:
+            if needs_new_id and self._producer_id >= 0 and self._transaction is None:
                 yield from self.make_idempotent()
             queues = {partition: queue for partition, queue in queues.items() if queue}
         return results
@@ -159,7 +180,7 @@ class Producer:
             return False
         if row.code in _TOO_LARGE and len(batch.rows) > 1:  # smaller batches may be accepted
             queue.extendleft(reversed(batch.halves()))
-        elif row.code in _FORGOTTEN and partition in self._sequences:
+        elif row.code in _FORGOTTEN and partition in self._sequences and self._transaction is None:
             queue.appendleft(batch)
         else:
             numbers = batch.numbers
@@ -204,12 +225,13 @@ class Producer:
         plan = LeaderRequest(
             lambda partition: topic.PartitionProduceData(index=partition[1], records=encoded[partition]),
             lambda rows: ProduceRequest(
+                transactional_id=None if self._transaction is None else self._transaction.transactional_id,
                 acks=self._acks,
                 timeout_ms=TIMEOUT_MS,
                 topic_data=[topic(name=self._topic, partition_data=rows[self._topic])],
             ),
             lambda response: (((self._topic, row.index), row) for row in response.responses[0].partition_responses),
-            _BY_NAME,
+            _BY_NAME if self._transaction is None else PRODUCE_VERSION,
         )
         retried = LEADER_MOVED | NO_RESPONSE if is_idempotent else LEADER_MOVED
         return (yield from send_to_leaders(batches, plan, retried))
@@ -225,6 +247,7 @@ class Producer:
             producer_id=self._producer_id,
             producer_epoch=self._epoch,
             base_sequence=sequence,
+            transactional=self._transaction is not None,
         )
         return memoryview(bytearray(batch))
 

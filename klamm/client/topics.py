@@ -268,23 +268,27 @@ def delete_records(
 
 
 def empty_topic(name: str) -> Operation[None]:
-    """Delete all records of a topic.
+    """Delete all records of a topic."""
+    yield from truncate(name, dict.fromkeys((yield from partitions_of([name])), _TO_THE_END))
+
+
+def truncate(name: str, offsets: Mapping[TopicPartition, int]) -> Operation[dict[TopicPartition, int]]:
+    """Run `delete_records` on partitions of the topic `name`, whatever its cleanup policy is.
 
     DeleteRecords is refused for a topic that is only compacted, so such a topic temporarily gets the cleanup policy
     `compact,delete`.
     """
-    offsets = dict.fromkeys((yield from partitions_of([name])), _TO_THE_END)
     settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
     policy = next((row for row in settings if row.name == _POLICY), None)
     if policy is None or "delete" in (policy.value or ""):
-        yield from delete_records(offsets)
-        return
+        return (yield from delete_records(offsets))
     restored = [(_POLICY, policy.value if policy.config_source == TOPIC_SOURCE else None)]
     yield from alter_configs(TOPIC, name, [(_POLICY, "compact,delete")])
     try:
         # Brokers respond with POLICY_VIOLATION until they see the new policy.
-        yield from delete_records(offsets, LEADER_MOVED | NO_RESPONSE | {errors.POLICY_VIOLATION})
+        starts = yield from delete_records(offsets, LEADER_MOVED | NO_RESPONSE | {errors.POLICY_VIOLATION})
     except KafkaError:
         yield from alter_configs(TOPIC, name, restored)
         raise
     yield from alter_configs(TOPIC, name, restored)
+    return starts

@@ -1,6 +1,6 @@
 """Checks the arguments of a control against the annotations of its declaration, and converts them.
 
-Numbers, booleans and comma-separated lists may come as strings, as from a command line.
+Numbers, booleans, comma-separated lists and JSON may come as strings, as from a command line.
 """
 
 from __future__ import annotations
@@ -8,12 +8,12 @@ from __future__ import annotations
 import inspect
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
-from datetime import timedelta
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final, get_args
 
-from klamm.control.declarations import KeptKind, NodeAction
+from klamm.control.declarations import KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 
 _UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
@@ -107,6 +107,77 @@ def _snapshot_id(name: str, value: object) -> int:
     return _whole_number(name, value.get("id") if isinstance(value, dict) else value)
 
 
+def _as_given(name: str, value: object) -> object:
+    return value
+
+
+def _parsed(name: str, value: object, expected: str) -> object:
+    """Parse a string as JSON, and return any other value as it is."""
+    from klamm.schemas.record_json import LENIENT
+
+    try:
+        return LENIENT.decode(value) if isinstance(value, str) else value
+    except (ValueError, RecursionError):
+        raise _refused(name, expected, value) from None
+
+
+def _items(name: str, value: object) -> list[object]:
+    items = _parsed(name, value, "a list")
+    if not isinstance(items, Iterable) or isinstance(items, str | bytes | bytearray | Mapping):
+        raise _refused(name, "a list", value)
+    return list(items)
+
+
+def _headers(name: str, value: object) -> object:
+    expected = 'a mapping such as {"source": "web"}, or a list of pairs'
+    if not isinstance(headers := _parsed(name, value, expected), Mapping | list | tuple):
+        raise _refused(name, expected, value)
+    return headers
+
+
+def _schema_choice(name: str, value: object) -> object:
+    if isinstance(value, str) and value.lstrip().startswith("{"):
+        return _parsed(name, value, 'a selector such as {"subject": "shop", "version": 2}')
+    return dict(value) if isinstance(value, Mapping) else value
+
+
+def _record_filter(name: str, value: object) -> dict[str, Any]:
+    from klamm.control.record_filter import checked_filter
+
+    expected = 'a mapping such as {"key": "a"}'
+    if not isinstance(fields := _parsed(name, value, expected), Mapping):
+        raise _refused(name, expected, value)
+    try:
+        return checked_filter(fields)
+    except ValueError as error:
+        raise ControlError(BAD_ARGUMENT, f"{name}: {error}") from None
+
+
+def _timestamp(name: str, value: object, others: str = "whole milliseconds since the epoch") -> int:
+    from klamm.schemas.record_json import time_ms
+
+    try:
+        is_time = isinstance(value, datetime) or (isinstance(value, str) and not value.isdecimal())
+        return _whole_number(name, time_ms(value) if is_time else value)  # type: ignore[arg-type]
+    except (ValueError, OverflowError, OSError, ControlError):
+        raise _refused(name, f"{others}, a datetime, or a time such as 2026-12-24T18:00:00Z", value) from None
+
+
+def _position(name: str, value: object) -> object:
+    from klamm.client.offsets import Position
+
+    if isinstance(value, str) and value.lower() in ("earliest", "latest"):
+        return Position("earliest" if value.lower() == "earliest" else "latest")
+    number = _timestamp(name, value, "an offset from 0, earliest, latest")
+    return Position("offset" if str(value).isdecimal() else "time", number)
+
+
+def _decoding(name: str, value: object) -> bool | str:
+    if str(value).lower() not in ("true", "false", "json"):
+        raise _refused(name, "true, false or json", value)
+    return "json" if str(value).lower() == "json" else _boolean(name, value)
+
+
 CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "str": _string,
     "int": _whole_number,
@@ -118,6 +189,16 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "FaultAction": _string,  # the rule parser checks it, with the other keys
     "FaultHandle | int": _whole_number,
     "results.SnapshotId | int": _snapshot_id,
+    "RecordData": _as_given,  # `produce` converts records in steps, because there may be many
+    "Iterable[RecordData]": _items,
+    "Iterable[RecordFields]": _items,
+    "RecordHeaders": _headers,
+    "RecordFilter": _record_filter,
+    "SchemaChoice": _schema_choice,
+    "Timestamp": _timestamp,
+    "Position": _position,
+    "TransactionState": partial(_one_of, get_args(TransactionState)),
+    "Decoding": _decoding,
 }
 """The converter for each annotation that a declaration may use. A converter gets the argument's name and value."""
 

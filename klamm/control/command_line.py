@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from typing import Any
 
@@ -24,8 +25,21 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
             if not key or key in arguments:
                 raise ValueError(f"{word!r} must have the form NAME=VALUE")
         key = key.replace("-", "_")
-        if key == "config":
+        if key == "config" or (key == "headers" and not value.lstrip().startswith(("{", "["))):
             arguments.setdefault(key, {}).update([value.partition("=")[::2]])
         else:
             arguments[key] = value
+    if name == "produce":
+        _parse_json_values(arguments)
     return arguments
+
+
+def _parse_json_values(arguments: dict[str, Any]) -> None:
+    """Parse a key or value as JSON if a schema is to serialize it. Text that is not JSON stays a string."""
+    for part in ("key", "value"):
+        is_serialized = part == "key" or str(arguments.get("serialize")).lower() != "false"
+        if part in arguments and arguments.get(f"{part}_schema", "none") != "none" and is_serialized:
+            from klamm.schemas.exact_json import read_exact
+
+            with contextlib.suppress(ValueError):
+                arguments[part] = read_exact(arguments[part])

@@ -8,16 +8,17 @@ too.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from klamm.client import offsets
 from klamm.client.groups import Committed
-from klamm.client.operation import FindCoordinators, Operation, Send, check
+from klamm.client.operation import Operation
 from klamm.client.reading import Reader, fetch_marked, open_batch
-from klamm.control.records import count_records
+from klamm.client.transactions import list_ongoing
+from klamm.control.counting import count_records
+from klamm.control.names import partition_names
 from klamm.kproto import records
-from klamm.kproto.messages.list_transactions import ListTransactionsRequest
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
@@ -28,6 +29,7 @@ class Lag(NamedTuple):
     """The unprocessed records of one partition.
 
     - `offset` is the group's committed offset, or None.
+    - `position` is the offset from which records are counted.
     - `log_end` is the leader's log end offset.
     - `readable` counts the records that can be fetched now.
     - `blocked` counts the records after an open transaction, or in a transaction whose markers are still being written.
@@ -35,6 +37,7 @@ class Lag(NamedTuple):
     """
 
     offset: int | None
+    position: int
     log_end: int
     readable: int
     blocked: int
@@ -46,7 +49,7 @@ class Lag(NamedTuple):
 
 
 def lags_of(
-    partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, Committed], limit: int
+    partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, Committed], limit: int | None
 ) -> Operation[dict[TopicPartition, Lag]]:
     """Return the lag of each partition. Counting stops soon after `limit` readable records of a partition."""
     # The last stable offset, high watermark and log end only grow, so reading them in this order misses no record.
@@ -54,7 +57,7 @@ def lags_of(
     watermarks = yield from offsets.list_offsets(partitions, offsets.LATEST)
     log_ends = yield from offsets.list_offsets(partitions, offsets.LATEST, is_replicated=False)
     has_transactions = any(watermarks[partition].offset > stable_end for partition, (_, stable_end) in ranges.items())
-    ongoing = (yield from _ongoing_producers()) if has_transactions else set()
+    ongoing = set((yield from list_ongoing()).values()) if has_transactions else set()
     lags = {}
     for partition, (start, stable_end) in ranges.items():
         offset = committed[partition].offset if partition in committed else None
@@ -65,18 +68,8 @@ def lags_of(
             Reader({partition: position}, {partition: stable_end}, is_committed=True), limit
         )
         blocked = yield from _count_blocked(partition, max(position, stable_end), watermark, ongoing)
-        lags[partition] = Lag(offset, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
+        lags[partition] = Lag(offset, position, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
     return lags
-
-
-def _ongoing_producers() -> Operation[set[int]]:
-    """Return the ids of the producers whose transaction has been neither committed nor aborted."""
-    producer_ids = set()
-    for broker_id in (yield FindCoordinators()):
-        response = yield Send(broker_id, ListTransactionsRequest(state_filters=["Ongoing"], producer_id_filters=[]))
-        check(response)
-        producer_ids |= {row.producer_id for row in response.transaction_states}
-    return producer_ids
 
 
 def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:
@@ -107,12 +100,6 @@ def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: se
         if offset == before:
             break
     return count + sum(size for producer_id, size in undecided.items() if producer_id not in ongoing)
-
-
-def partition_names(partitions: Iterable[TopicPartition]) -> str:
-    """Format partitions for a message, such as "orders-0, orders-1"."""
-    names = [f"{topic}-{index}" for topic, index in sorted(partitions)]
-    return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
 
 
 def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:

@@ -28,6 +28,8 @@ CLIENT_ID: Final = "klamm-node-control"
 
 The broker treats requests with this id as its own, and so applies no fault rules to them.
 """
+TRANSACTIONAL_ID_PREFIX: Final = "klamm-produce-"
+"""The prefix of the transactional ids that the `produce` control uses."""
 _REQUEST_MS: Final = 10_000
 
 

@@ -1,75 +1,136 @@
-"""The `records` control, and functions that count committed records for `wait`."""
+"""The `records` control, which lists a topic's records and can wait for them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from klamm.client.offsets import log_ranges
-from klamm.client.operation import Operation
-from klamm.client.reading import Consumed, Reader
-from klamm.client.routing import NoSuchPartition, partitions_of
+from klamm.client.reading import Consumed
+from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
+from klamm.control.counting import committed_reader, held_back
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
+from klamm.control.topics import existing_partitions
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.control.declarations import Decoding
     from klamm.schemas.lookup import Schemas
     from klamm.schemas.record_json import DecodedRecord
 
 
+class _Query(NamedTuple):
+    topic: str
+    partition: int | None
+    decode: Decoding
+    where: Mapping[str, Any] | None
+
+
+class _Progress(NamedTuple):
+    """How far a topic has been read. `last` is the last record read, whether or not it matches."""
+
+    topic_id: bytes = b""
+    positions: Mapping[TopicPartition, int] = {}
+    count: int = 0
+    last: Record | None = None
+
+
 async def records(
-    call: ControlCall, *, topic: str, partition: int | None, decode: bool
+    call: ControlCall,
+    *,
+    topic: str,
+    partition: int | None,
+    decode: Decoding,
+    count: int | None,
+    where: Mapping[str, Any] | None,
 ) -> list[Record] | list[DecodedRecord]:
-    if decode:
-        return await call.retry(lambda: call.run_on_any_broker(_decoded_records, topic, partition))
-    return await call.retry(lambda: call.run_on_any_broker(_records, topic, partition))
+    wanted = int(where is not None) if count is None else count
+    query, progress, matching = _Query(topic, partition, decode, where), _Progress(), dict[int, list[Any]]()
+
+    async def attempt() -> list[Any]:
+        nonlocal progress
+        try:
+            later, rows = await call.run_on_any_broker(_read, query, progress)
+        except ControlError as error:  # the application may still create the topic
+            raise NotYet(error.message) if wanted and error.status == NOT_FOUND else error from None
+        if later.topic_id != progress.topic_id:
+            matching.clear()
+        progress = later
+        for index, of_partition in rows.items():
+            matching.setdefault(index, []).extend(of_partition)
+        if (total := sum(map(len, matching.values()))) < wanted:
+            reason = shortage(topic, total, wanted, None if where is None else (progress.count, progress.last))
+            reason += await call.run_on_any_broker(held_back, list(progress.positions))
+            raise NotYet(reason, {"topic": topic, "records": total})
+        return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
+
+    return await call.retry(attempt)
 
 
-def schemas_of(context: NodeContext) -> Schemas:
+def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | DecodedRecord | None] | None) -> str:
+    """Say that a topic has too few records. With a filter, `filtered` has the count of all records and the last one."""
+    if filtered is None:
+        return f"topic {topic} has {count} of {wanted} committed records"
+    total, last = filtered
+    example = "" if last is None else f"; the last one has the key {last.key!r:.80} and the value {last.value!r:.200}"
+    return f"topic {topic} has {count} of {wanted} matching records, among {total} committed records{example}"
+
+
+def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
     """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
     from klamm.schemas.lookup import Schemas
 
     if "registry" not in context.services:
-        raise ControlError(
-            CONFLICT, "decode needs the Schema Registry: start the cluster with --registry, or registry=True"
-        )
+        way_out = "start the cluster with --registry, or registry=True"
+        for_json = '; for plain JSON, use decode="json"' * (subject == "decode")
+        raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}{for_json}")
     return Schemas(context.services["registry"].respond, context.broker.runtime)
 
 
-def _decoded_records(context: NodeContext, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
+def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[_Progress, dict[int, list[Any]]]]:
+    """Read the records that follow `before`. Returns the new progress, and the matching records by partition."""
+    is_decoded = bool(query.decode or query.where)
+    has_schemas = query.decode is True or (is_decoded and "registry" in context.services)
+    schemas = schemas_of(context) if has_schemas else None
+    partitions = yield from existing_partitions(context, query.topic, query.partition)
+    topic_id = (yield from context.run(find_topic(query.topic))).topic_id
+    _, positions, count, last = before if topic_id == before.topic_id else _Progress()
+    reader = yield from context.run(committed_reader({each: positions.get(each, 0) for each in partitions}))
+    rows: dict[int, list[Any]] = {}
+    while not reader.is_done:
+        for consumed in (yield from context.run(reader.read(1))):
+            count, last = count + 1, _record(consumed)
+            if (row := (yield from _selected(schemas, query, last)) if is_decoded else last) is not None:
+                rows.setdefault(last.partition, []).append(row)
+        yield
+    return _Progress(topic_id, reader.positions, count, last), rows
+
+
+def _selected(schemas: Schemas | None, query: _Query, record: Record) -> Work[Record | DecodedRecord | None]:
+    """Return a record in the form that the query asks for, or None if it does not match the query's filter."""
+    from klamm.control.record_filter import matches
+    from klamm.schemas.record_json import DecodedRecord, with_plain_json
+
+    decoded = DecodedRecord(*record, None, None, None) if schemas is None else (yield from _decoded(schemas, record))
+    as_json = decoded if query.decode is True and not query.where else with_plain_json(decoded)
+    if query.where and not matches(query.where, record, as_json):
+        return None
+    return as_json if query.decode == "json" else decoded if query.decode else record
+
+
+def _decoded(schemas: Schemas, record: Record) -> Work[DecodedRecord]:
     from klamm.schemas.lookup import NoSchemaError
     from klamm.schemas.record_values import decode_record
 
-    schemas, rows = schemas_of(context), []
-    for record in (yield from _records(context, topic, index)):
-        try:
-            rows.append((yield from decode_record(schemas, *record)))
-        except NoSchemaError as error:
-            raise NotYet(f"the Schema Registry is not available: {error}") from None
-        yield
-    return rows
-
-
-def _records(context: NodeContext, topic: str, index: int | None) -> Work[list[Record]]:
+    yield
     try:
-        partitions = yield from context.run(partitions_of([topic]))
-        if index is not None and (topic, index) not in partitions:
-            raise NoSuchPartition(topic, index)
-    except NoSuchPartition as error:
-        raise ControlError(NOT_FOUND, error.message) from None
-    reader = yield from context.run(
-        committed_reader({partition: 0 for partition in partitions if index in (None, partition[1])})
-    )
-    rows: dict[int, list[Record]] = {}
-    while not reader.is_done:
-        for consumed in (yield from context.run(reader.read(1))):
-            rows.setdefault(consumed.partition[1], []).append(_record(consumed))
-        yield
-    return [row for _, of_partition in sorted(rows.items()) for row in of_partition]
+        return (yield from decode_record(schemas, *record))
+    except NoSchemaError as error:
+        raise NotYet(f"the Schema Registry is not available: {error}") from None
 
 
 def _record(consumed: Consumed) -> Record:
@@ -80,22 +141,3 @@ def _record(consumed: Consumed) -> Record:
 
 def _copy(data: bytes | None) -> bytes | None:
     return None if data is None else bytes(data)
-
-
-def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
-    """Return a reader for the committed records of partitions.
-
-    It starts at `positions`, and ends at the current last stable offsets.
-    """
-    ranges = yield from log_ranges(positions, is_committed=True)
-    starts = {partition: max(positions[partition], start) for partition, (start, _) in ranges.items()}
-    return Reader(starts, {partition: end for partition, (_, end) in ranges.items()}, is_committed=True)
-
-
-def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:
-    """Count the records that `reader` returns. Counting stops soon after `limit`."""
-    count = 0
-    while not reader.is_done and (limit is None or count <= limit):
-        count += len((yield from reader.read(1)))
-        yield
-    return count

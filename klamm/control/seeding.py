@@ -14,6 +14,7 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.producing import Rows, encode_rows
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topics import DeletedTopics, create
 from klamm.http.message import Request
@@ -89,7 +90,7 @@ def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dic
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return
-    records = yield from _encoded(context, name, declared)
+    records = yield from encode_rows(context, name, Rows(declared))
     for record in records:
         if record.partition is not None and (name, record.partition) not in partitions:
             raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
@@ -97,23 +98,3 @@ def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dic
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
-
-
-def _encoded(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
-    records = [each for each in declared if isinstance(each, NewRecord)]
-    if len(records) == len(declared):
-        return records
-    from klamm.control.records import schemas_of
-    from klamm.schemas.lookup import NoSchemaError
-    from klamm.schemas.record_values import encode
-
-    schemas, records = schemas_of(context), []
-    for number, each in enumerate(declared, 1):
-        try:
-            records.append(each if isinstance(each, NewRecord) else (yield from encode(schemas, name, each)))
-        except ValueError as error:
-            if isinstance(error, NoSchemaError) and error.status >= _SERVER_ERROR:
-                raise NotYet(f"the Schema Registry is not available: {error}") from None
-            raise ControlError(BAD_ARGUMENT, f"record {number} of {name}: {error}") from None
-        yield
-    return records

@@ -1,4 +1,4 @@
-"""The `create_topic` control.
+"""The controls for topics: `create_topic`, `add_partitions`, `delete_topic` and `delete_records`.
 
 After a reset, connected clients auto-create their topics at once. `create_topic` then takes over such a topic instead
 of failing because it exists.
@@ -9,18 +9,22 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from klamm.client import configs, offsets, topics
+from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.names import suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import NewTopic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.runtime.steps import Work
 
 
 class DeletedTopics:
-    """The names of the topics that resets have deleted, and that clients may have auto-created since."""
+    """The names of the topics that resets or `delete_topic` have deleted, and that clients may have auto-created since."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
@@ -46,6 +50,31 @@ async def create_topic(
     return {"topic": topic, "partitions": partitions}
 
 
+async def add_partitions(call: ControlCall, *, topic: str, total: int) -> results.CreatedTopic:
+    if (count := len(await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic)))) >= total:
+        has = f"topic {topic} has {count} partition{'s' * (count != 1)}"
+        raise ControlError(BAD_ARGUMENT, f"{has}, so total must be above {count}: it is the count afterwards")
+    await call.retry(lambda: call.run_on_any_broker(_add_partitions, topic, total))
+    await call.wait_for_metadata()
+    return {"topic": topic, "partitions": total}
+
+
+async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic:
+    await call.retry(lambda: call.run_on_any_broker(_check_deletable, topic))
+    call.cluster.singleton(DeletedTopics).names.add(topic)
+    await call.retry(lambda: call.run_on_any_broker(_delete, topic))
+    await call.wait_for_metadata()
+    return {"topic": topic}
+
+
+async def delete_records(
+    call: ControlCall, *, topic: str, partition: int | None, before: int | None
+) -> results.LogStarts:
+    await call.retry(lambda: call.run_on_any_broker(_check_deletable, topic))
+    starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
+    return {"topic": topic, "partitions": [{"partition": key[1], "offset": starts[key]} for key in sorted(starts)]}
+
+
 async def create(call: ControlCall, new: NewTopic) -> None:
     """Create a topic, or take over an empty one that a client has auto-created after a reset.
 
@@ -66,6 +95,51 @@ async def create(call: ControlCall, new: NewTopic) -> None:
 
     await call.retry(attempt)
     call.cluster.singleton(DeletedTopics).names.discard(new.name)
+
+
+# -- inside a broker --
+
+
+def existing_partitions(context: NodeContext, topic: str, index: int | None = None) -> Work[list[TopicPartition]]:
+    """Return a topic's partitions, or only partition `index`. Raises ControlError if there is no such partition."""
+    try:
+        return (yield from context.run(partitions_of([topic], () if index is None else [index])))
+    except NoSuchPartition as error:
+        names = [each.name for each in (yield from context.run(topics.list_topics()))]
+        raise ControlError(NOT_FOUND, error.message + ("" if topic in names else suggestion(topic, names))) from None
+
+
+def _add_partitions(context: NodeContext, topic: str, total: int) -> Work[None]:
+    return context.run(topics.add_partitions(topic, total))
+
+
+def _check_deletable(context: NodeContext, topic: str) -> Work[None]:
+    yield from existing_partitions(context, topic)
+    is_internal = (yield from context.run(topics.list_topics([topic])))[0].is_internal
+    if is_internal or (topic == SCHEMAS_TOPIC and "registry" in context.services):
+        raise ControlError(
+            CONFLICT, f"topic {topic} holds the cluster's own state: use reset to delete groups and schemas"
+        )
+
+
+def _delete(context: NodeContext, topic: str) -> Work[None]:
+    return context.run(topics.delete_topics([topic], if_exists=True))
+
+
+def _delete_records(
+    context: NodeContext, topic: str, index: int | None, before: int | None
+) -> Work[dict[TopicPartition, int]]:
+    partitions = yield from existing_partitions(context, topic, index)
+    ends = {
+        key: end.offset
+        for key, end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).items()
+    }
+    for (_, short), end in sorted(ends.items()):
+        if before is not None and before > end:
+            raise ControlError(BAD_ARGUMENT, f"{topic}-{short} ends at offset {end}, so before cannot be {before}")
+    return (
+        yield from context.run(topics.truncate(topic, ends if before is None else dict.fromkeys(partitions, before)))
+    )
 
 
 def _create(context: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:

@@ -17,14 +17,15 @@ from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
+from klamm.control.counting import committed_reader, count_records, held_back
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
 from klamm.control.fetches import fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
-from klamm.control.lag import explanations, lags_of, partition_names
+from klamm.control.lag import Lag, explanations, lags_of
 from klamm.control.member_tracker import MemberTracker
+from klamm.control.names import partition_names
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.records import committed_reader, count_records
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -292,13 +293,18 @@ def _readers(context: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Wor
 # -- a lag --
 
 
-async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> results.GroupLag:
+async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -> set[TopicPartition]:
+    """Return the partitions of `topic`, or of all topics that the group reads or has read."""
     if topic is None:
         topics = set[str]().union(*await call.run_on_brokers(former_topics, group_id))
         topics |= await on_coordinator(call, group_id, _topics_read)
     else:
         topics = {topic}
-    if partitions := await _partitions_anywhere(call, topics):
+    return await _partitions_anywhere(call, topics)
+
+
+async def _check_lag(call: ControlCall, group_id: str, allowed: int, topic: str | None) -> results.GroupLag:
+    if partitions := await partitions_read(call, group_id, topic):
         return await on_coordinator(call, group_id, _lag, allowed, partitions)
     await on_coordinator(call, group_id, _topics_read)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
@@ -312,11 +318,14 @@ def _topics_read(context: NodeContext, group_id: str) -> Work[set[str]]:
     return {name for name, _ in (*committed, *(yield from _subscribed(context, group_id)))}
 
 
-def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:
+def group_lags(
+    context: NodeContext, group_id: str, partitions: set[TopicPartition], limit: int | None
+) -> Work[dict[TopicPartition, Lag]]:
+    """Return the group's lag in each partition. Run it on the group's coordinator. For `limit`, see `lags_of`."""
     kind = yield from _group_type(context, group_id)
     # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
     committed = yield from context.run(groups.committed_offsets(group_id, kind))
-    lags = yield from context.run(lags_of(sorted(partitions), committed, allowed + _COUNTED_MAX))
+    lags = yield from context.run(lags_of(sorted(partitions), committed, limit))
     if kind == groups.SHARE:
         # Share consumers also acknowledge records beyond the start offset, so use the coordinator's own lag. That lag
         # ends at the high watermark, which may have advanced since the first read, so read it again.
@@ -326,6 +335,11 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
                 lag, left = lags[partition], max(first, second)
                 readable = min(lag.readable, left)
                 lags[partition] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
+    return lags
+
+
+def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:
+    lags = yield from group_lags(context, group_id, partitions, allowed + _COUNTED_MAX)
     rows: list[results.PartitionLag] = [
         {"topic": partition[0], "partition": partition[1], "offset": lag.offset, "lag": lag.total}
         for partition, lag in lags.items()
@@ -365,8 +379,7 @@ async def _wait_for_records(call: ControlCall, topic: str, count: int) -> result
         state: results.RecordCount = {"topic": topic, "records": counted.records}
         if counted.records < count:
             reason = f"topic {topic} has {counted.records} of {count} committed records"
-            if blocked := await call.run_on_any_broker(_with_open_transactions, list(counted.positions)):
-                reason += f"; an open transaction holds back records in {partition_names(blocked)}"
+            reason += await call.run_on_any_broker(held_back, list(counted.positions))
             raise NotYet(reason, state)
         return state
 
@@ -383,9 +396,3 @@ def _count(context: NodeContext, topic: str, before: _Counted) -> Work[_Counted]
     )
     count = yield from context.run(count_records(reader))
     return _Counted(topic_id, reader.positions, before.records + count)
-
-
-def _with_open_transactions(context: NodeContext, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
-    watermarks = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))
-    stable = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
-    return [partition for partition in partitions if stable[partition].offset < watermarks[partition].offset]

@@ -8,7 +8,13 @@ from __future__ import annotations
 
 import binascii
 import json
+import math
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, date, datetime, time
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
+from uuid import UUID
 
 from klamm.client.producing import NewRecord
 from klamm.schemas.exact_json import Number, json_bytes, parse_integer, read_exact, write_exact
@@ -40,7 +46,7 @@ def as_json(
 class DecodedRecord(NamedTuple):
     """A record whose key and value are deserialized if they have a schema, and are raw bytes otherwise.
 
-    `error` says why a key or value with a schema id could not be deserialized.
+    With `decode="json"`, plain JSON is deserialized too. `error` says why a key or value could not be deserialized.
     """
 
     topic: str
@@ -57,8 +63,91 @@ class DecodedRecord(NamedTuple):
     def to_json(self, space: str = "") -> bytes:
         row = as_json(self.topic, self.partition, self.offset, self.timestamp, None, None, self.headers)
         for part, content, schema in (("key", self.key, self.key_schema), ("value", self.value, self.value_schema)):
-            row |= {part: content if schema else as_shown(content), f"{part}_schema": schema}
+            row |= {part: as_shown(content) if isinstance(content, bytes) else content, f"{part}_schema": schema}
         return json_bytes(write_exact(row | {"error": self.error} if self.error else row, space))
+
+
+def with_plain_json(record: DecodedRecord) -> DecodedRecord:
+    """Deserialize a key and value that have no schema as JSON.
+
+    A key must be an object or array, so that the keys `a` and `1` both stay bytes.
+    """
+    if record.key_schema is None and record.key is not None and record.key.lstrip()[:1] in (b"{", b"["):
+        with suppress(ValueError):
+            record = record._replace(key=_parse(record.key))
+    if record.value_schema is None and record.value is not None:
+        try:
+            record = record._replace(value=_parse(record.value))
+        except ValueError as error:
+            record = record._replace(error=record.error or f"the value is not JSON: {error}")
+    return record
+
+
+def _parse(data: bytes) -> Any:
+    return read_exact(data.decode(json.detect_encoding(data)))
+
+
+def from_python(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a record's fields from Python's types to those of a parsed line. Raises ValueError.
+
+    A key, value or header value may be bytes. Inside JSON, dates, times and UUIDs become strings.
+    """
+    row = dict(fields)
+    try:
+        for part in row.keys() & PARTS:
+            has_schema = row.get(f"{part}_schema") not in (None, "none")
+            row[part] = _shown_data(row[part], part, has_schema=has_schema)
+        if isinstance(headers := row.get("headers"), Mapping | list | tuple):
+            row["headers"] = [_header(each) for each in (headers.items() if isinstance(headers, Mapping) else headers)]
+    except RecursionError:
+        raise ValueError("the JSON is nested too deeply, or contains itself") from None
+    if isinstance(row.get("timestamp"), str | datetime):
+        row["timestamp"] = time_ms(row["timestamp"])
+    return row
+
+
+def time_ms(moment: str | datetime) -> int:
+    """Convert a datetime or an ISO 8601 string to milliseconds since the epoch. Raises ValueError.
+
+    As in Python, a datetime without a time zone is in local time. A string without one is in UTC.
+    """
+    if isinstance(moment, str):
+        moment = datetime.fromisoformat(moment)
+        moment = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+    return math.floor(round(moment.timestamp() * 1000, 3))
+
+
+def _header(header: Any) -> Any:
+    if isinstance(header, list | tuple) and len(header) == 2:
+        header = {"name": header[0], "value": header[1]}
+    return header | {"value": _shown_data(header["value"], "a header")} if _is_header(header) else header
+
+
+def _shown_data(data: object, place: str, *, has_schema: bool = False) -> Any:
+    if isinstance(data, bytes | bytearray | memoryview):
+        return {"base64": as_base64(bytes(data))} if has_schema else bytes(data)
+    return _json_value(data, place)
+
+
+def _json_value(value: object, place: str) -> Any:
+    if value is None or type(value) in (str, int, bool, Number):
+        return value
+    if isinstance(value, Mapping):
+        if wrong := [name for name in value if not isinstance(name, str)]:
+            raise ValueError(f"{place} has the field name {wrong[0]!r:.80}, but JSON needs strings")
+        return {name: _json_value(item, place) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_json_value(item, place) for item in value]
+    if isinstance(value, Decimal):
+        return Number(str(value))
+    if isinstance(value, str | int | float):  # also enums
+        return LENIENT.decode(json.dumps(value))
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID):
+        return str(value)
+    hint = "; for several records, use values" if isinstance(value, bytes) else "; serialize it first"
+    raise ValueError(f"{place} contains {value!r:.80}, which JSON cannot express{hint}")
 
 
 def from_json(line: bytes) -> NewRecord:
@@ -89,9 +178,9 @@ def from_object(row: Any) -> NewRecord:
         headers = [{"name": name, "value": value} for name, value in headers.items()]
     if not isinstance(headers, list) or not all(_is_header(header) for header in headers):
         raise ValueError('"headers" must be a list of objects with "name" and "value"')
-    pairs = tuple((header["name"].encode().decode(), _data(header["value"])) for header in headers)
+    pairs = tuple((header["name"].encode().decode(), as_bytes(header["value"])) for header in headers)
     partition, timestamp = _number(row, "partition", 0, 1 << 31), _number(row, "timestamp", -1, 1 << 63)
-    return NewRecord(partition, _data(row.get("key")), _data(row["value"]), pairs, timestamp)
+    return NewRecord(partition, as_bytes(row.get("key")), as_bytes(row["value"]), pairs, timestamp)
 
 
 def _is_header(header: Any) -> bool:
@@ -125,9 +214,10 @@ def from_base64(text: Any) -> bytes:
         raise ValueError(f"invalid base64: {error}") from None
 
 
-def _data(shown: Any) -> bytes | None:
-    if shown is None:
-        return None
+def as_bytes(shown: Any) -> bytes | None:
+    """Return the bytes of a key, value or header value of a parsed line. Raises ValueError."""
+    if shown is None or isinstance(shown, bytes):
+        return shown
     if isinstance(shown, dict) and shown.keys() == {"base64"}:
         return from_base64(shown["base64"])
     return shown.encode() if isinstance(shown, str) else json_bytes(write_exact(shown))

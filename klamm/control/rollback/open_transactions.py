@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import NotYet
+from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -34,7 +35,8 @@ async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: flo
     async def attempt() -> None:
         for ages_ms in await call.cluster.run_on_running_brokers(_pause_transactions):
             for name, age_ms in ages_ms.items():
-                if age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
+                has_producer = not name.startswith(TRANSACTIONAL_ID_PREFIX)
+                if has_producer and age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
                     raise NotYet(f"the transaction of {name} is open")
 
     await call.retry(attempt)

@@ -158,6 +158,11 @@ class Partition(Replica):
         appended = self.log.append_as_leader(batches, self.leader_epoch, now_ms=now_ms, origin=origin, at_once=at_once)
         return self._appended(appended, len(batches))
 
+    def append_unchecked(self, batch: memoryview, now_ms: int) -> None:
+        """Append a batch that klamm has built, and that a client would not be allowed to send."""
+        self._appended(self.log.append_prepared(batch, self.leader_epoch, now_ms), len(batch))
+        self.wake_followers()
+
     def wake_followers(self) -> None:
         """Wake the waiting fetches of followers.
 

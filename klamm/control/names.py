@@ -1,0 +1,39 @@
+"""Names in error messages and in the report: lists of partitions, and the name that a user may have meant."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from difflib import get_close_matches
+from typing import Final
+
+from klamm.kproto.request import TopicPartition
+
+_SIMILARITY: Final = 0.8
+_COMPARED_MAX: Final = 1000
+"""The number of names to compare. Comparing more would block the event loop."""
+
+
+def similar_name(name: str, known: Iterable[str]) -> str | None:
+    """Return the known name that is most like `name`, such as "orders" for "order" or "Orders", or None."""
+    by_letters = {_letters(each): each for each in known if each != name}
+    if _letters(name) in by_letters:
+        return by_letters[_letters(name)]
+    matches = get_close_matches(_letters(name), list(by_letters)[:_COMPARED_MAX], 1, _SIMILARITY)
+    return by_letters[matches[0]] if matches else None
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """Return the end of an error message, such as "; did you mean orders?", or "" if no known name is similar."""
+    similar = similar_name(name, known)
+    return "" if similar is None else f"; did you mean {similar}?"
+
+
+def partition_names(partitions: Iterable[TopicPartition]) -> str:
+    """Format partitions for a message, such as "orders-0, orders-1"."""
+    names = [f"{topic}-{index}" for topic, index in sorted(partitions)]
+    return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+
+
+def _letters(name: str) -> str:
+    return re.sub("[-_. ]", "", name.lower())

@@ -1,0 +1,99 @@
+"""The `offsets` and `seek` controls, which read and set a group's committed offsets."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Collection
+from typing import TYPE_CHECKING, TypeVar
+
+from klamm.client import groups
+from klamm.client.offsets import Position, find_positions
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
+from klamm.control.groups import on_coordinator
+from klamm.control.names import suggestion
+from klamm.control.topics import existing_partitions
+from klamm.control.waits import group_lags, partitions_read
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
+    from klamm.kproto.request import TopicPartition
+    from klamm.runtime.steps import Work
+
+R = TypeVar("R")
+
+
+async def offsets(call: ControlCall, *, group: str, topic: str | None) -> results.GroupOffsets:
+    if topic is not None:
+        await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic))
+    return await call.retry(lambda: _of_existing_group(call, group, group_offsets(call, group, topic)))
+
+
+async def seek(
+    call: ControlCall, *, group: str, topic: str | None, partition: int | None, to: Position
+) -> results.GroupOffsets:
+    if topic is None and partition is not None:
+        raise ControlError(BAD_ARGUMENT, "seek needs a topic if it has a partition")
+
+    async def attempt() -> None:
+        if topic is not None:
+            partitions = await call.run_on_any_broker(existing_partitions, topic, partition)
+        elif not (partitions := sorted(await _of_existing_group(call, group, partitions_read(call, group, None)))):
+            raise ControlError(CONFLICT, f"group {group} has no offsets yet, so seek needs a topic")
+        await call.run_on_any_broker(_commit, group, partitions, to)
+
+    await call.retry(attempt)
+    return await call.retry(lambda: group_offsets(call, group, topic))
+
+
+async def group_offsets(
+    call: ControlCall, group_id: str, topic: str | None = None, counted_max: int | None = None
+) -> results.GroupOffsets:
+    """Return a group's offsets and lag. Raises KafkaError, such as GROUP_ID_NOT_FOUND.
+
+    If more than `counted_max` records follow an offset, the lag is the distance to the log end instead.
+    """
+    partitions = await partitions_read(call, group_id, topic)
+    rows: list[results.PartitionOffset] = []
+    for (name, index), lag in (await on_coordinator(call, group_id, group_lags, partitions, counted_max)).items():
+        total = lag.total if counted_max is None or lag.readable <= counted_max else lag.log_end - lag.position
+        rows.append({"topic": name, "partition": index, "offset": lag.offset, "lag": total, "end": lag.log_end})
+    return {"group": group_id, "lag": sum(row["lag"] for row in rows), "partitions": rows}
+
+
+async def _of_existing_group(call: ControlCall, group_id: str, attempt: Awaitable[R]) -> R:
+    try:
+        return await attempt
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:
+            raise
+    known = await call.run_on_any_broker(_group_ids)
+    raise ControlError(NOT_FOUND, f"group {group_id} does not exist{suggestion(group_id, known)}")
+
+
+# -- inside a broker --
+
+
+def _group_ids(context: NodeContext) -> Work[list[str]]:
+    return [group.group_id for group in (yield from context.run(groups.list_groups()))]
+
+
+def _commit(context: NodeContext, group_id: str, partitions: Collection[TopicPartition], to: Position) -> Work[None]:
+    chosen = dict.fromkeys(partitions, to.value)
+    if to.kind != "offset":
+        chosen = yield from context.run(find_positions(dict.fromkeys(partitions, to)))
+    try:
+        group_type = (yield from context.run(groups.describe_group(group_id))).type
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:
+            raise
+        group_type = groups.CLASSIC
+    try:
+        yield from context.run(groups.set_offsets(group_id, group_type, chosen))
+    except KafkaError as error:
+        if error.code not in groups.HAS_MEMBERS | {errors.REBALANCE_IN_PROGRESS}:
+            raise
+        way_out = "stop its consumers first, and call expel if one was killed"
+        raise ControlError(CONFLICT, f"group {group_id} has members, so its offsets cannot be set: {way_out}") from None

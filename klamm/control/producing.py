@@ -1,0 +1,246 @@
+"""The `produce` control. It checks and serializes all records before it writes the first one."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client import configs, offsets, transactions
+from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
+from klamm.client.producing import NewRecord, Producer
+from klamm.client.routing import NoSuchPartition, find_topic
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
+from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
+from klamm.control.records import schemas_of
+from klamm.control.topics import existing_partitions
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.records import build_batch
+from klamm.kproto.request import TopicPartition
+from klamm.runtime.steps import Work
+from klamm.schemas.record_json import PARTS, from_object, from_python
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.call import ControlCall
+    from klamm.control.declarations import TransactionState
+    from klamm.schemas.lookup import Schemas
+
+_GAP_MAX: Final = 1_000_000_000
+_RECORDS_PER_STEP: Final = 200
+_SERVER_ERROR: Final = 500
+_AUTO_CREATE, _PARTITIONS, _TIMEOUT_MAX = "auto.create.topics.enable", "num.partitions", "transaction.max.timeout.ms"
+
+
+class _TransactionalIds:
+    """Gives each of a cluster's `produce` calls its own transactional id."""
+
+    def __init__(self) -> None:
+        self._numbers = itertools.count(1)
+
+    def new(self) -> str:
+        return f"{TRANSACTIONAL_ID_PREFIX}{next(self._numbers)}"
+
+
+class Rows(NamedTuple):
+    """Records as the user has given them.
+
+    Each item is a value, or with `has_fields` a mapping of fields. `defaults` has the fields that all records share.
+    """
+
+    items: Sequence[Any]
+    has_fields: bool = True
+    defaults: Mapping[str, Any] = {}
+    serializes: bool = True
+
+
+async def produce(
+    call: ControlCall,
+    *,
+    topic: str,
+    value: object,
+    values: Sequence[object] | None,
+    records: Sequence[object] | None,
+    serialize: bool,
+    transaction: TransactionState | None,
+    gap: int,
+    **defaults: Any,
+) -> results.Produced:
+    sources = {"value": value, "values": values, "records": records}
+    if len(given := [name for name, each in sources.items() if each is not None]) > 1:
+        raise ControlError(
+            BAD_ARGUMENT, f"produce takes only one of value, values and records, not {' and '.join(given)}"
+        )
+    if gap > _GAP_MAX:
+        raise ControlError(BAD_ARGUMENT, f"gap must be at most {_GAP_MAX}, not {gap}")
+    if gap:
+        call.cluster.require_klamm("gap", "it assigns the offsets itself, and its cleaner takes no orders")
+    items = records if records is not None else [value] if values is None else values
+    rows = Rows(
+        items, records is not None, {name: each for name, each in defaults.items() if each is not None}, serialize
+    )
+    encoded = await call.retry(lambda: call.run_on_any_broker(encode_rows, topic, rows))
+    if not encoded:
+        return {"topic": topic, "records": [], "transactional_id": ""}
+
+    async def prepare() -> list[TopicPartition]:
+        broker = call.brokers[0]
+        return await call.run_on(broker, _prepare_topic, broker.serving.node_id, topic, encoded)
+
+    partitions = await call.retry(prepare)
+    await call.wait_for_metadata()
+    for partition in partitions if gap else ():
+        await call.retry(lambda: _skip_on_leader(call, partition, gap))  # noqa: B023  # awaited here
+    name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
+    call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
+    broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
+    written = await call.run_on(broker, _write, broker.serving.node_id, topic, encoded, name, transaction)
+    return {"topic": topic, "records": written, "transactional_id": name}
+
+
+async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int) -> None:
+    if not any(await call.run_on_brokers(_skip_offsets, partition, count)):
+        raise NotYet(f"no running broker under control leads {partition[0]}-{partition[1]}")
+
+
+# -- inside a broker --
+
+
+def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRecord]]:
+    """Serialize records. Raises ControlError, which names the first invalid record."""
+    schemas, encoded = None, list[NewRecord]()
+    for number, item in enumerate(rows.items, 1):
+        try:
+            if isinstance(item, NewRecord) and rows.has_fields:
+                encoded.append(item)
+                continue
+            row = _fields(item, rows)
+            if any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS):
+                schemas = schemas or schemas_of(context, "a record with a schema")
+                encoded.append((yield from _with_schemas(schemas, topic, row, serializes=rows.serializes)))
+            elif not rows.serializes:
+                raise ValueError("serialize=false has no effect without value_schema")
+            else:
+                encoded.append(from_object(row))
+        except ValueError as error:
+            if getattr(error, "status", 0) >= _SERVER_ERROR:
+                raise NotYet(f"the Schema Registry is not available: {error}") from None
+            raise ControlError(BAD_ARGUMENT, f"record {number} of {topic}: {error}") from None
+        if not number % _RECORDS_PER_STEP:
+            yield
+    return encoded
+
+
+def _fields(item: object, rows: Rows) -> dict[str, Any]:
+    """Return a record in the form of a parsed line of `klamm produce --json`. Raises ValueError."""
+    own = item if rows.has_fields else {"value": item}
+    if not isinstance(own, Mapping):
+        raise ValueError(f'a record is a mapping such as {{"key": "a", "value": "b"}}, not {item!r:.80}; see values')
+    row = from_python({"value": None, **rows.defaults, **own})
+    for part in PARTS:
+        if row.get(part) is None and f"{part}_schema" not in own:  # as in Confluent's serializers, null has no schema
+            row.pop(f"{part}_schema", None)
+    return row
+
+
+def _with_schemas(schemas: Schemas, topic: str, row: dict[str, Any], *, serializes: bool) -> Work[NewRecord]:
+    from klamm.schemas.record_values import choice_in, encode, find_form
+
+    if serializes or row["value"] is None:
+        return (yield from encode(schemas, topic, row))
+    if (choice := choice_in(row, "value")) is None:
+        raise ValueError("serialize=false has no effect without value_schema")
+    form = yield from find_form(schemas, topic, "value", choice)
+    record = yield from encode(schemas, topic, row | {"value_schema": None})
+    return record._replace(value=form.prefix + (record.value or b""))
+
+
+def _prepare_topic(
+    context: NodeContext, node_id: int, topic: str, records: Sequence[NewRecord]
+) -> Work[list[TopicPartition]]:
+    """Create the topic if needed, and return the partitions for the records once they all have leaders."""
+    highest = max(record.partition or 0 for record in records)
+    try:
+        count = len((yield from context.run(find_topic(topic))).leaders)
+    except NoSuchPartition:
+        settings = yield from context.run(_broker_settings(node_id))
+        if settings[_AUTO_CREATE] != "true":
+            yield from existing_partitions(context, topic)
+        _check_partition(
+            f"topic {topic} does not exist, and would be created with", int(settings[_PARTITIONS]), highest
+        )
+        yield from context.run(_create_automatically(topic))
+        count = len((yield from context.run(find_topic(topic, is_creating=True))).leaders)
+    _check_partition(f"topic {topic} has", count, highest)
+    partitions = yield from context.run(Producer(topic, 0).partitions_for(records))
+    yield from context.run(offsets.list_offsets(partitions, offsets.EARLIEST))
+    return partitions
+
+
+def _check_partition(subject: str, count: int, index: int) -> None:
+    if index >= count:
+        raise ControlError(
+            BAD_ARGUMENT, f"{subject} {count} partition{'s' * (count != 1)}, so it has no partition {index}"
+        )
+
+
+def _broker_settings(node_id: int) -> Operation[dict[str, str]]:
+    keys = _AUTO_CREATE, _PARTITIONS, _TIMEOUT_MAX
+    (rows,) = (yield from configs.describe_configs(configs.BROKER, [str(node_id)], keys=keys)).values()
+    return {row.name: (row.value or "").lower() for row in rows}
+
+
+def _create_automatically(topic: str) -> Operation[None]:
+    request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=topic)], allow_auto_topic_creation=True)
+    (row,) = (yield Send(ANY_BROKER, request)).topics
+    if row.error_code and not errors.info(row.error_code).retriable:
+        raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error_of(row)}")
+
+
+def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int) -> bool:
+    """Append an empty batch that spans `count` offsets, as compaction leaves it. Returns False on a follower."""
+    if not context.broker.replicas.leads(*partition):
+        return False
+    now_ms = context.broker.kafka_clock.time_ms()
+    batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=now_ms)
+    context.broker.replicas.get(*partition).append_unchecked(memoryview(bytearray(batch)), now_ms)
+    return True
+
+
+def _write(
+    context: NodeContext,
+    node_id: int,
+    topic: str,
+    records: Sequence[NewRecord],
+    transactional_id: str,
+    state: TransactionState | None,
+) -> Work[list[results.WrittenRecord]]:
+    transaction = None
+    if transactional_id:  # an open transaction stays open for as long as the cluster allows
+        timeout_ms = int((yield from context.run(_broker_settings(node_id)))[_TIMEOUT_MAX])
+        transaction = yield from context.run(transactions.new_producer(transactional_id, timeout_ms))
+    outcomes = yield from context.run(
+        Producer(topic, 0, transaction=transaction).produce(records, context.clock.time_ms())
+    )
+    written: list[results.WrittenRecord] = []
+    for number, each in enumerate(outcomes, 1):
+        if not isinstance(each, KafkaError):
+            written.append({"partition": each.partition, "offset": each.offset, "timestamp": each.timestamp_ms})
+        if not number % (10 * _RECORDS_PER_STEP):
+            yield
+    is_complete = len(written) == len(records)
+    if transaction is not None and (state != "open" or not is_complete):
+        yield from context.run(transactions.end(transaction, is_commit=state == "committed" and is_complete))
+    if not is_complete:
+        raise _refusal(topic, outcomes, 0 if transaction else len(written))
+    return written
+
+
+def _refusal(topic: str, outcomes: Iterable[object], written_count: int) -> ControlError:
+    number, error = next((number, each) for number, each in enumerate(outcomes, 1) if isinstance(each, KafkaError))
+    others = f"; {written_count} of the other records {'was' if written_count == 1 else 'were'} written"
+    status = CONFLICT if errors.info(error.code).retriable and error.code != errors.CORRUPT_MESSAGE else BAD_ARGUMENT
+    return ControlError(status, f"record {number} of {topic} is refused: {error}{others if written_count else ''}")

@@ -1,0 +1,58 @@
+"""Matches records against the `where` argument of `records`, such as `{"key": "a", "value": {"status": "paid"}}`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.schemas.record_json import PARTS, as_bytes, from_python
+
+if TYPE_CHECKING:
+    from klamm.control.results import Record
+    from klamm.schemas.record_json import DecodedRecord
+
+_NUMBERS: Final = ("partition", "offset", "timestamp")
+_FIELDS: Final = (*PARTS, "headers", *_NUMBERS)
+
+
+def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a filter in the form that `matches` needs. Raises ValueError."""
+    if unknown := [name for name in where if name not in _FIELDS]:
+        example = f'to match a field of the value, use {{"value": {{"{unknown[0]}": ...}}}}'
+        raise ValueError(f"a record has no field {unknown[0]!r}, only {', '.join(_FIELDS)}; {example}")
+    fields = from_python(where)
+    if not isinstance(headers := where.get("headers", {}), Mapping):
+        raise ValueError('headers must be a mapping such as {"source": "web"}')
+    if wrong := [name for name in _NUMBERS if type(fields.get(name, 0)) is not int]:
+        raise ValueError(f"{wrong[0]} must be a whole number")
+    fields["headers"] = [(name, as_bytes(data)) for name, data in zip(headers, _header_values(fields), strict=True)]
+    for part in fields.keys() & PARTS:
+        if isinstance(fields[part], dict) and fields[part].keys() == {"base64"}:
+            fields[part] = as_bytes(fields[part])
+    return fields
+
+
+def _header_values(fields: Mapping[str, Any]) -> list[Any]:
+    return [header["value"] for header in fields.get("headers", ())]
+
+
+def matches(where: Mapping[str, Any], raw: Record, decoded: DecodedRecord) -> bool:
+    """Return whether a record has all fields of a filter from `checked_filter`."""
+    return (
+        all(where[name] == getattr(raw, name) for name in _NUMBERS if name in where)
+        and all(header in raw.headers for header in where["headers"])
+        and all(
+            as_bytes(where[part]) == getattr(raw, part) or _contains(getattr(decoded, part), where[part])
+            for part in PARTS
+            if part in where
+        )
+    )
+
+
+def _contains(content: object, wanted: object) -> bool:
+    """Compare JSON values. An object may have more fields than the wanted one."""
+    if isinstance(content, dict) and isinstance(wanted, dict):
+        return all(name in content and _contains(content[name], each) for name, each in wanted.items())
+    if isinstance(content, list) and isinstance(wanted, list):
+        return len(content) == len(wanted) and all(map(_contains, content, wanted))
+    return content == wanted and isinstance(content, bool) == isinstance(wanted, bool)
