@@ -163,13 +163,20 @@ class ControlledCluster:
 
         The node is recorded in `down`, so that its supervisor does not report the exit as a crash.
         """
-        self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
-        if node.is_ready and node.serving.is_broker:
-            with contextlib.suppress(KafkaError, TimeoutError):  # the node has exited, or hangs
-                async with asyncio.timeout(_SAVE_S):
-                    for save in list(self.before_end.values()):
-                        await save(node)
+        await self._prepare_end(node)
         await (node.stop() if is_clean else node.kill())
+
+    async def kill_nodes(self, nodes: Sequence[ControlledNode]) -> None:
+        """Kill several nodes at the same moment, like `end_node`."""
+        await asyncio.gather(*map(self._prepare_end, nodes))
+        await asyncio.gather(*(node.kill() for node in nodes))
+
+    async def _prepare_end(self, node: ControlledNode) -> None:
+        self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
+        with contextlib.suppress(KafkaError, TimeoutError):  # the node has exited, or hangs
+            async with asyncio.timeout(_SAVE_S):
+                for save in list(self.before_end.values()) if node.serving.is_broker else ():
+                    await save(node)
 
     async def start_node(self, node: ControlledNode) -> None:
         """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate."""

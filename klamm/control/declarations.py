@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack, cast, overload
 
+from klamm.control.errors import ClusterError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -137,10 +138,17 @@ def control(
 
         @wraps(method)
         def run(self: Controls[Any], /, *positional: Any, **named: Any) -> Any:
-            method(self, *positional, **named)  # the body is empty: this only raises Python's usual TypeError
-            signature = inspect.signature(method)
-            arguments = dict(zip(list(signature.parameters)[1:], positional, strict=False)) | named
-            return self._run_control(method.__name__, {"timeout": signature.parameters["timeout"].default} | arguments)
+            __tracebackhide__ = True
+            parameters = dict(list(inspect.signature(method).parameters.items())[1:])
+            try:
+                method(self, *positional, **named)  # the body is empty: this only raises Python's usual TypeError
+            except TypeError as error:
+                raise TypeError(f"{error}; it takes {', '.join(parameters)}") from None
+            arguments = dict(zip(parameters, positional, strict=False)) | named
+            try:
+                return self._run_control(method.__name__, {"timeout": parameters["timeout"].default} | arguments)
+            except ClusterError as error:
+                raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
 
         return cast(Method, run)
 
@@ -500,9 +508,11 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("report")
+    @control("reporting.report")
     def report(self, since: int | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
+
+        With a `timeout` of 0, the report has only what was recorded, and lacks the causes, topics and groups.
 
         Args:
             since: Omit what happened before this time, in milliseconds since the epoch. By default, the timeline
@@ -514,13 +524,16 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("reporting.timeline", "text")
-    def note(self, text: str, *, is_cause: bool = False, timeout: Duration | None = None) -> results.TimelineEntry:
+    @control("timeline", "text")
+    def note(
+        self, text: str, *, is_cause: bool = False, topic: str | None = None, timeout: Duration | None = None
+    ) -> results.TimelineEntry:
         """Add a line to the report's timeline.
 
         Args:
             text: What has happened.
             is_cause: Also list the line among the likely causes of a failure.
+            topic: A topic whose records the test has waited for in vain. The report then looks for the reason.
 
         Example:
             ```python
@@ -650,11 +663,8 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("nodes", is_cancellable=False)
-    def outage(self, *, clean: bool = False, timeout: Duration | None = None) -> results.ChangedNodes:
+    def outage(self, *, timeout: Duration | None = None) -> results.ChangedNodes:
         """Kill all nodes at once. They keep their data and ports.
-
-        Args:
-            clean: Stop the nodes as SIGTERM does, instead of killing them.
 
         Example:
             ```python

@@ -6,15 +6,17 @@ import asyncio
 import contextlib
 import importlib
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.arguments import checked_arguments, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError
+from klamm.control.timeline import add_control
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlledCluster
+    from klamm.control.call import ControlCall, ControlledCluster
 
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
@@ -51,12 +53,25 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         raise ControlError(
             CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
         )
-    given = checked_arguments(name, CONTROLS[name].parameters, given)
-    call = cluster.new_call(timeout_s)
+    checked = checked_arguments(name, CONTROLS[name].parameters, given)
+    if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
+        add_control(cluster, name, given)
+    try:
+        result = await _run(cluster.new_call(timeout_s), name, partial(function, **checked))
+    except ControlError as error:
+        add_control(cluster, name, given, error)
+        raise
+    if name == "wait":
+        add_control(cluster, name, given)
+    return result
+
+
+async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], Awaitable[Any]]) -> Any:
+    cluster, timeout_s = call.cluster, call.timeout_s
     try:
         async with asyncio.timeout(timeout_s + _LAST_STEP_S):
             async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
-                return await function(call, **given)
+                return await function(call)
     except TimeoutError:
         missing = call.missing
         reason = "the nodes did not respond" if missing is None else missing.reason

@@ -17,6 +17,10 @@ class ClusterError(RuntimeError):
     """The cluster could not be started, or is not running."""
 
 
+class ApplicationError(RuntimeError):
+    """The application under test could not be started or stopped, or a command has exited with an error."""
+
+
 class ControlError(ClusterError):
     """A control has failed."""
 

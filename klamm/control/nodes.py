@@ -1,11 +1,21 @@
-"""The `node` control: kills, stops, starts or restarts a node."""
+"""The controls that stop and start nodes: `node`, `outage` and `end_outage`."""
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from klamm.client import offsets, topics
 from klamm.control import results
-from klamm.control.call import ControlCall
+from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.declarations import NodeAction
-from klamm.control.errors import CONFLICT, ControlError
+from klamm.control.errors import CONFLICT, ControlError, NotYet
+from klamm.control.node_context import NodeContext, check_loaded
+from klamm.runtime.steps import Work
+
+_OTHERS_S: Final = 0.5
+"""How long a start without a quorum waits for other threads to start further controllers."""
 
 
 async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeState:
@@ -15,12 +25,88 @@ async def node(call: ControlCall, *, id: int, do: NodeAction) -> results.NodeSta
     if do != "start":
         await call.cluster.end_node(chosen, is_clean=do != "kill")
     if do in ("start", "restart"):
-        call.waits_for(f"node {id} does not serve yet: a majority of the controllers must be running")
-        try:
-            await call.cluster.start_node(chosen)
-        except BaseException as error:
-            await chosen.kill()
-            if isinstance(error, Exception):
-                raise ControlError(CONFLICT, f"node {id} did not start: {error}") from None
-            raise
+        way_out = "a majority of the controllers must be running, so use end_outage to start several nodes at once"
+        call.waits_for(f"node {id} does not serve yet: {way_out}")
+        await _start(call, [chosen], f"node {id}")
     return {"id": id, "is_running": chosen.is_ready}
+
+
+async def outage(call: ControlCall) -> results.ChangedNodes:
+    if not (running := call.running):
+        raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
+    await call.cluster.singleton(NodeStarts).cancel()
+    await call.cluster.kill_nodes(running)
+    return {"nodes": [each.serving.node_id for each in running]}
+
+
+async def end_outage(call: ControlCall) -> results.ChangedNodes:
+    if not (stopped := [each for each in call.cluster.nodes.values() if not each.is_ready]):
+        raise ControlError(CONFLICT, "all nodes are already running")
+    call.waits_for("the nodes do not serve yet")
+    await _start(call, stopped, "a node")
+    await call.retry(lambda: call.run_on_brokers(_check_leaders))
+    await call.retry(lambda: call.run_on_brokers(check_loaded))
+    return {"nodes": [each.serving.node_id for each in stopped]}
+
+
+async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: str) -> None:
+    starts = call.cluster.singleton(NodeStarts)
+    for each in nodes:
+        starts.begin(call.cluster, each)
+    try:
+        await starts.finish()
+    except Exception as error:
+        raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
+
+
+def _check_leaders(context: NodeContext) -> Work[None]:
+    rows = [(topic.name, row) for topic in (yield from context.run(topics.list_topics())) for row in topic.partitions]
+    for name, row in rows:
+        if row.leader_id < 0:
+            raise NotYet(f"{name}-{row.index} has no leader")
+    yield from context.run(offsets.list_offsets([(name, row.index) for name, row in rows], offsets.LATEST))
+
+
+class NodeStarts:
+    """The nodes of a cluster that are starting. They start concurrently, because none serves before the quorum does."""
+
+    def __init__(self) -> None:
+        self._tasks: dict[ControlledNode, asyncio.Task[None]] = {}
+
+    def begin(self, cluster: ControlledCluster, node: ControlledNode) -> None:
+        """Begin to start a node, unless it is starting already."""
+        if node not in self._tasks or self._tasks[node].done():
+            self._tasks[node] = asyncio.ensure_future(cluster.start_node(node))
+
+    async def finish(self) -> None:
+        """Wait until all starting nodes serve. If that fails or is cancelled, kill those that do not."""
+        tasks = list(self._tasks.values())
+        try:
+            await asyncio.gather(*tasks)
+        except BaseException:
+            await self.cancel()
+            raise
+        self._tasks = {each: task for each, task in self._tasks.items() if task not in tasks}
+
+    async def finish_with_quorum(self, cluster: ControlledCluster) -> None:
+        """Like `finish`, but leave the nodes starting if too few controllers are running for any of them to serve."""
+        try:
+            if not self._has_quorum(cluster):
+                await asyncio.wait(self._tasks.values(), timeout=_OTHERS_S, return_when=asyncio.FIRST_EXCEPTION)
+        except BaseException:
+            await self.cancel()
+            raise
+        if self._has_quorum(cluster) or any(task.done() for task in self._tasks.values()):
+            await self.finish()
+
+    def _has_quorum(self, cluster: ControlledCluster) -> bool:
+        voters = [each for each in cluster.nodes.values() if each.serving.is_controller]
+        return not voters or 2 * sum(each.is_ready or each in self._tasks for each in voters) > len(voters)
+
+    async def cancel(self) -> None:
+        """Kill the nodes that do not serve yet."""
+        tasks, self._tasks = self._tasks, {}
+        for task in tasks.values():
+            task.cancel()
+        await asyncio.gather(*tasks.values(), return_exceptions=True)
+        await asyncio.gather(*(each.kill() for each in tasks if not each.is_ready))

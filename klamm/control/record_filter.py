@@ -21,19 +21,15 @@ def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
         example = f'to match a field of the value, use {{"value": {{"{unknown[0]}": ...}}}}'
         raise ValueError(f"a record has no field {unknown[0]!r}, only {', '.join(_FIELDS)}; {example}")
     fields = from_python(where)
-    if not isinstance(headers := where.get("headers", {}), Mapping):
+    if not isinstance(where.get("headers", {}), Mapping):
         raise ValueError('headers must be a mapping such as {"source": "web"}')
     if wrong := [name for name in _NUMBERS if type(fields.get(name, 0)) is not int]:
         raise ValueError(f"{wrong[0]} must be a whole number")
-    fields["headers"] = [(name, as_bytes(data)) for name, data in zip(headers, _header_values(fields), strict=True)]
+    fields["headers"] = [(header["name"], as_bytes(header["value"])) for header in fields.get("headers", ())]
     for part in fields.keys() & PARTS:
         if isinstance(fields[part], dict) and fields[part].keys() == {"base64"}:
             fields[part] = as_bytes(fields[part])
     return fields
-
-
-def _header_values(fields: Mapping[str, Any]) -> list[Any]:
-    return [header["value"] for header in fields.get("headers", ())]
 
 
 def matches(where: Mapping[str, Any], raw: Record, decoded: DecodedRecord) -> bool:

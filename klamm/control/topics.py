@@ -24,10 +24,20 @@ from klamm.runtime.steps import Work
 
 
 class DeletedTopics:
-    """The names of the topics that resets or `delete_topic` have deleted, and that clients may have auto-created since."""
+    """The names of the topics that controls have deleted, and that clients may have auto-created since."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
+
+
+class CreatedTopics:
+    """The names of the topics that a control or the seed has created since the last reset."""
+
+    def __init__(self) -> None:
+        self.names: set[str] = set()
+
+    async def forget(self, call: ControlCall) -> None:
+        self.names.clear()
 
 
 async def create_topic(
@@ -62,6 +72,7 @@ async def add_partitions(call: ControlCall, *, topic: str, total: int) -> result
 async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic:
     await call.retry(lambda: call.run_on_any_broker(_check_deletable, topic))
     call.cluster.singleton(DeletedTopics).names.add(topic)
+    call.cluster.singleton(CreatedTopics).names.discard(topic)
     await call.retry(lambda: call.run_on_any_broker(_delete, topic))
     await call.wait_for_metadata()
     return {"topic": topic}
@@ -88,13 +99,15 @@ async def create(call: ControlCall, new: NewTopic) -> None:
             if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in call.cluster.singleton(DeletedTopics).names:
                 raise
             await call.wait_for_metadata()
-            if not any(await call.run_on_brokers(_is_automatic, new.name)) or not await call.run_on_any_broker(
+            if not any(await call.run_on_brokers(is_automatic, new.name)) or not await call.run_on_any_broker(
                 _replace, new
             ):
                 raise
 
     await call.retry(attempt)
     call.cluster.singleton(DeletedTopics).names.discard(new.name)
+    call.cluster.singleton(CreatedTopics).names.add(new.name)
+    call.cluster.on_reset["created topics"] = call.cluster.singleton(CreatedTopics).forget
 
 
 # -- inside a broker --
@@ -151,7 +164,7 @@ def _create(context: NodeContext, new: NewTopic, validate_only: bool = False) ->
 
 
 @per_engine(lambda engine: engine.is_automatic)
-def _is_automatic(context: NodeContext, name: str) -> Work[bool]:
+def is_automatic(context: NodeContext, name: str) -> Work[bool]:
     yield
     broker = context.broker
     if name not in broker.metadata.image.topics.by_name or name in broker.topics.creating:

@@ -11,7 +11,7 @@ from klamm.client import quotas
 from klamm.control.call import ControlCall, ControlledCluster
 from klamm.control.consumers import watch_consumers
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
-from klamm.control.report import begin_report
+from klamm.control.failure_log import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
 from klamm.engine.reset import remember, reset
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
+from klamm.control.failure_log import failure_row
 from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
-from klamm.control.report import failure_row
 from klamm.control.rollback.commit_fence import rejection_of
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text

@@ -56,8 +56,8 @@ async def start_observing(cluster: ControlledCluster) -> None:
     """Remember the metadata at startup, and start the request observers that controls rely on."""
     from klamm.control.baseline import remember_metadata
     from klamm.control.consumers import watch_consumers
+    from klamm.control.failure_log import begin_report
     from klamm.control.member_tracker import watch_members
-    from klamm.control.report import begin_report
 
     call = cluster.new_call(0)
     await cluster.repeat("members", watch_members)

@@ -17,18 +17,24 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
 
     If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.
     """
-    seed = Seed()
-    if spec.seed is not None:
-        from klamm.launch.seed_file import read_seed
+    seed, tables = Seed(), [each for each in spec.topics if not isinstance(each, str)]
+    if spec.seed is not None or tables:
+        from klamm.launch.seed_file import parse_seed, read_seed
 
-        seed = read_seed(spec.seed)
+        seed = read_seed(spec.seed) if isinstance(spec.seed, str) else parse_seed(spec.seed or {})
+        own = parse_seed({"topics": tables})
+        seed = seed._replace(topics=[*seed.topics, *own.topics], records={**seed.records, **own.records})
     has_schemas = seed.schemas or any(isinstance(each, dict) for rows in seed.records.values() for each in rows)
     if has_schemas and spec.registry is False and spec.http is False:
-        raise ValueError(f"--seed {spec.seed} has schemas, which need --registry")
+        source = f"--seed {spec.seed}" if isinstance(spec.seed, str) else "the seed"
+        raise ValueError(f"{source} has schemas, which need --registry")
     text = environ.get(CREATE_TOPICS, "").strip().strip("\"'")
     separator = environ.get(f"{CREATE_TOPICS}_SEPARATOR") or ","
     separator = "\n" if separator == r"$'\n'" else separator  # compose files commonly write it like this
     entries = [entry for entry in text.replace(separator, "\n").splitlines() if entry.strip()]
     topics = {topic.name: topic for topic in (parse_topic(entry, CREATE_TOPICS) for entry in entries)}
-    topics |= {topic.name: topic for topic in (*seed.topics, *map(parse_topic, spec.topics))}
+    topics |= {
+        topic.name: topic
+        for topic in (*seed.topics, *(parse_topic(each) for each in spec.topics if isinstance(each, str)))
+    }
     return seed._replace(topics=list(topics.values()))

@@ -1,4 +1,4 @@
-"""Parses the `--seed` file, which declares topics, schemas and records in TOML or JSON."""
+"""Parses a seed, which declares topics, schemas and records: a file in TOML or JSON, or plain Python data."""
 
 from __future__ import annotations
 
@@ -6,28 +6,34 @@ import json
 import os
 import tomllib
 from collections.abc import Mapping
-from datetime import date, time
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.seed import NewTopic, Seed
 from klamm.launch.spec import setting_texts
 from klamm.schemas.exact_json import Number
-from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object
+from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
 
+_List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
     "partitions": int,
     "replication_factor": int,
-    "config": dict,
-    "records": list,
+    "config": Mapping,
+    "records": _List,
     **{f"{part}_schema": str | dict for part in PARTS},
 }
-_SCHEMA_KEYS: Final = {"subject": str, "type": str, "schema": str | dict | list, "file": str, "references": list}
-_EXPECTED: Final = {str: "a string", int: "a number from 1", dict: "a table", list: "a list"}
+_SCHEMA_KEYS: Final = {
+    "subject": str,
+    "type": str,
+    "schema": str | dict | list,
+    "file": str | os.PathLike,
+    "references": _List,
+}
+_EXPECTED: Final = {str: "a string", int: "a number from 1", Mapping: "a table", _List: "a list"}
 
 
 def read_seed(path: str) -> Seed:
@@ -35,21 +41,31 @@ def read_seed(path: str) -> Seed:
     try:
         text = _text_of(path)
         content = LENIENT.decode(text) if text.lstrip().startswith("{") else tomllib.loads(text, parse_float=_number)
-        _check(content, {"topics": list, "schemas": list}, "the file")
-        topics: dict[str, NewTopic] = {}
-        records: dict[str, list[NewRecord | dict[str, Any]]] = {}
-        for number, row in enumerate(content.get("topics", ()), 1):
-            _check(row, _TOPIC_KEYS, f"topic {number}", "name")
-            if (name := row["name"]) in topics:
-                raise ValueError(f"topic {name} is declared twice")
-            counts = row.get("partitions", -1), row.get("replication_factor", -1)
-            topics[name] = NewTopic(name, *counts, setting_texts(row.get("config", {})))
-            if rows := row.get("records"):
-                records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
-        folder = os.path.dirname(path)
-        schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
+        return parse_seed(content, os.path.dirname(path), "the file")
     except (ValueError, RecursionError) as error:
         raise ValueError(f"--seed {path}: {error}") from None
+
+
+def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> Seed:
+    """Validate a seed's content. Schema files are relative to `folder`. Raises ValueError or OSError."""
+    if isinstance(content, Mapping) and isinstance(by_name := content.get("topics"), Mapping):
+        rows = [
+            {"name": name, **(row if isinstance(row, Mapping) else {"partitions": row})}
+            for name, row in by_name.items()
+        ]
+        content = {**content, "topics": rows}
+    _check(content, {"topics": _List, "schemas": _List}, subject)
+    topics: dict[str, NewTopic] = {}
+    records: dict[str, list[NewRecord | dict[str, Any]]] = {}
+    for number, row in enumerate(content.get("topics", ()), 1):
+        _check(row, _TOPIC_KEYS, f"topic {number}", "name")
+        if (name := row["name"]) in topics:
+            raise ValueError(f"topic {name} is declared twice")
+        counts = row.get("partitions", -1), row.get("replication_factor", -1)
+        topics[name] = NewTopic(name, *counts, setting_texts(row.get("config", {})))
+        if rows := row.get("records"):
+            records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
+    schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
     return Seed(list(topics.values()), records, schemas)
 
 
@@ -59,13 +75,14 @@ def _text_of(path: str) -> str:
 
 
 def _check(row: Any, kinds: Mapping[str, Any], what: str, required: str | None = None) -> None:
-    if not isinstance(row, dict):
+    if not isinstance(row, Mapping):
         raise ValueError(f"{what} must be a table with the keys {', '.join(kinds)}")
     if required is not None and required not in row:
         raise ValueError(f"{what} needs a {required}")
     for key, value in row.items():
         if key not in kinds:
-            raise ValueError(f"{what} has the unknown key {key!r}; the keys are {', '.join(kinds)}")
+            hint = "; settings belong into config" if "config" in kinds and "." in str(key) else ""
+            raise ValueError(f"{what} has the unknown key {key!r}; the keys are {', '.join(kinds)}{hint}")
         if not isinstance(value, kinds[key]) or (kinds[key] is int and (value is True or value < 1)):
             raise ValueError(f"{key} of {what} must be {_EXPECTED.get(kinds[key], 'a string or a table')}")
 
@@ -76,13 +93,14 @@ def _number(text: str) -> Number:
     return Number("NaN" if "nan" in plain else plain.replace("inf", "Infinity"))
 
 
-def _record(topic: dict[str, Any], number: int, row: Any) -> NewRecord | dict[str, Any]:
+def _record(topic: Mapping[str, Any], number: int, row: Any) -> NewRecord | dict[str, Any]:
     try:
         # TOML has no null, so a record with only a key is a tombstone.
-        line: dict[str, Any] = _with_texts({"value": None, **row} if isinstance(row, dict) else {"value": row})
+        line = {"value": None, **row} if isinstance(row, Mapping) else {"value": row}
         for part in PARTS:
             if line.get(part) is not None and f"{part}_schema" in topic:
                 line.setdefault(f"{part}_schema", topic[f"{part}_schema"])
+        line = from_python(line)
         if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
             return from_object(line)
         from klamm.schemas.record_values import choice_in
@@ -93,15 +111,6 @@ def _record(topic: dict[str, Any], number: int, row: Any) -> NewRecord | dict[st
     except (ValueError, TypeError) as error:
         raise ValueError(f"record {number} of {topic['name']}: {error}") from None
     return line
-
-
-def _with_texts(value: Any) -> Any:
-    """Replace TOML dates and times with ISO strings, because JSON has no such types."""
-    if isinstance(value, dict):
-        return {name: _with_texts(item) for name, item in value.items()}
-    if isinstance(value, list):
-        return [_with_texts(item) for item in value]
-    return value.isoformat() if isinstance(value, date | time) else value
 
 
 def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any]]:

@@ -65,14 +65,14 @@ class ClusterSpec(NamedTuple):
     """A limit on the API versions that brokers offer: a Kafka release, or comma-separated maximum versions such as
     "Fetch=11".
     """
-    faults: Sequence[str] = ()
-    """Fault rules, in the syntax of `klamm proxy --fault`."""
+    faults: Sequence[str | Mapping[str, Any]] = ()
+    """Fault rules, in the syntax of `klamm proxy --fault`, or as mappings of their keys."""
     control: int | str | bool = False
     """The control port: False for off, True for the default port, 0 for a free port, a port number, or "host:port"."""
-    topics: Sequence[str] = ()
-    """The topics to create at startup, such as "orders:6"."""
-    seed: str | None = None
-    """The path of a file with topics, schemas and records to create at startup."""
+    topics: Sequence[str | Mapping[str, Any]] = ()
+    """The topics to create at startup, such as "orders:6", or as mappings like the topics of a seed."""
+    seed: str | Mapping[str, Any] | None = None
+    """The topics, schemas and records to create at startup: the path of a file, or its content."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -152,7 +152,8 @@ class ClusterSpec(NamedTuple):
             from klamm.control.seed import parse_topic
 
             for text in self.topics:
-                parse_topic(text)
+                if isinstance(text, str):
+                    parse_topic(text)
         if self.faults:
             from klamm.faults.rules import broker_rules
 
@@ -194,6 +195,11 @@ def check_ports(option: str, first: int, count: int) -> None:
         raise ConfigError(f"--{option}", first, f"a port {more}")
 
 
+def topic_list(topics: Mapping[str, Any]) -> list[Any]:
+    """Convert topics by name, each with a partition count or a mapping of keys, to items for `ClusterSpec.topics`."""
+    return [{"name": name, **each} if isinstance(each, Mapping) else f"{name}:{each}" for name, each in topics.items()]
+
+
 def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
     """Convert setting values to strings, because programs often pass numbers and booleans."""
     return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in settings.items()}
@@ -205,7 +211,9 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
-    **dict.fromkeys(("faults", "topics", "http_origins", "http_hosts"), ("a list of strings", (str,))),
+    **dict.fromkeys(("http_origins", "http_hosts"), ("a list of strings", (str,))),
+    **dict.fromkeys(("faults", "topics"), ("a list of strings or mappings", (str, Mapping))),
+    "seed": ("a string with a path, or a mapping", (str, Mapping)),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }
 """The type checks for the fields that are not strings.

@@ -18,9 +18,15 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 __all__ = [
-    "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError", "DecodedRecord", "Fault", "Record",
+    "Application", "ApplicationError", "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError",
+    "DecodedRecord", "Fault", "Record",
 ]  # fmt: skip
-_ELSEWHERE = {"Record": "klamm.control.results", "DecodedRecord": "klamm.schemas.record_json"}
+_ELSEWHERE = {
+    "Application": "klamm.testing.applications.application",
+    "ApplicationError": "klamm.control.errors",
+    "DecodedRecord": "klamm.schemas.record_json",
+    "Record": "klamm.control.results",
+}
 """Maps each public name that cannot be imported from `cluster.py` to the module that defines it."""
 
 prefers_child = False
@@ -32,13 +38,15 @@ reset_keeps: list[str] = []
 watchers: list[Any] = []
 """The objects that observe all clusters. The pytest plugin registers one.
 
-A cluster calls their methods `started` and `stopping`, `added` for a new fault rule, and `lacks` if Kafka lacks a
-feature that the test needs.
+A cluster calls their methods `started`, `resetting` and `stopping`, `added` for a new fault rule, `launched` for a new
+application, and `lacks` if Kafka lacks a feature that the test needs.
 """
 
 if TYPE_CHECKING:
+    from klamm.control.errors import ApplicationError
     from klamm.control.results import Record
     from klamm.schemas.record_json import DecodedRecord
+    from klamm.testing.applications.application import Application
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, ControlTimeoutError, Fault
 else:
     # Import lazily: every pytest run imports this package for the plugin, even if no test needs a cluster.

@@ -7,6 +7,7 @@ from functools import partial, update_wrapper, wraps
 from typing import Any, Final
 
 from klamm.control.declarations import CONTROLS
+from klamm.control.errors import ClusterError
 from klamm.testing.faults import Fault
 from klamm.testing.threads import in_background
 
@@ -77,6 +78,10 @@ class PendingFault(Coroutine[Any, Any, Fault]):
 def _as_coroutine(function: Callable[..., Any]) -> Callable[..., Coroutine[Any, Any, Any]]:
     @wraps(function)
     async def call(*positional: Any, **named: Any) -> Any:
-        return await in_background(partial(function, *positional, **named))
+        __tracebackhide__ = True
+        try:
+            return await in_background(partial(function, *positional, **named))
+        except ClusterError as error:
+            raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
 
     return call

@@ -7,7 +7,8 @@ import contextlib
 import os
 import sys
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Self, TypeVar, overload
 from weakref import WeakKeyDictionary
@@ -20,7 +21,7 @@ from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.launch.spec import ClusterSpec, setting_texts
+from klamm.launch.spec import ClusterSpec, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
@@ -35,7 +36,10 @@ from klamm.testing.threads import in_background, is_in_event_loop, on_cancel
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.engine.choice import KafkaChoice
+    from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
+    from klamm.testing.applications.application import Application
+    from klamm.testing.applications.supervisor import Supervisor
     from klamm.testing.cluster_process import ClusterProcess
 
 R = TypeVar("R")
@@ -143,7 +147,11 @@ class ClusterNode:
         return client
 
     def start(self) -> None:
-        """Start the node after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
+        """Start the node after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running.
+
+        No node can serve without a majority of the controllers. In that case the node keeps starting in the background,
+        and the call that completes the majority waits for it.
+        """
         self._check(is_running=False)
         with _real_files(self._host):
             self._host.start_node(self.node_id)
@@ -202,10 +210,13 @@ class Cluster(Controls[Fault]):
         release_version: The Kafka release whose feature levels a new cluster gets, such as "3.9".
         features: Single feature levels for a new cluster, such as `{"group.version": 0}`.
         api_versions: Offer only the API versions of a Kafka release, or limit single APIs as in "Fetch=11".
-        faults: Fault rules that apply from startup, such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS".
+        faults: Fault rules that apply from startup, such as `{"do": "lose_response", "api": "Produce", "nth": 2}` or
+            "do=lose_response,api=Produce,nth=2".
         control: Open a control port for other processes: True for a free port, a port number, or "host:port".
-        topics: The topics to create at startup and after each reset, as in `["orders:6"]` or `{"orders": 6}`.
-        seed: A file with topics, schemas and records to create at startup and after each reset.
+        topics: The topics to create at startup and after each reset, as in `["orders:6"]`, `{"orders": 6}` or
+            `{"prices": {"partitions": 2, "config": {"cleanup.policy": "compact"}, "records": ["tea"]}}`.
+        seed: The topics, schemas and records to create at startup and after each reset: a file, or its content as
+            a dict.
         engine: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". The default is pytest's `--klamm-engine`.
         provider: Where Apache Kafka comes from: "containers", "jars" or "auto".
         kafka_home: The directory of a Kafka installation to run instead.
@@ -243,10 +254,10 @@ class Cluster(Controls[Fault]):
         release_version: str | None = None,
         features: Mapping[str, int] | None = None,
         api_versions: str | None = None,
-        faults: Sequence[str] = (),
+        faults: Sequence[str | Mapping[str, Any]] = (),
         control: int | str | bool = False,
-        topics: Sequence[str] | Mapping[str, int] = (),
-        seed: str | os.PathLike[str] | None = None,
+        topics: Sequence[str | Mapping[str, Any]] | Mapping[str, int | Mapping[str, Any]] = (),
+        seed: str | os.PathLike[str] | Mapping[str, Any] | None = None,
         engine: str | None = None,
         provider: str | None = None,
         kafka_home: str | os.PathLike[str] | None = None,
@@ -270,14 +281,18 @@ class Cluster(Controls[Fault]):
             api_versions=api_versions,
             faults=faults,
             control=control,
-            topics=[f"{name}:{count}" for name, count in topics.items()] if isinstance(topics, Mapping) else topics,
-            seed=None if seed is None else os.fspath(seed),
+            topics=topic_list(topics) if isinstance(topics, Mapping) else topics,
+            seed=os.fspath(seed) if isinstance(seed, os.PathLike) else seed,
             **ports,
         ).for_tests()
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()
-        except ValueError as error:
+            if isinstance(seed, Mapping) or any(isinstance(each, Mapping) for each in self._spec.topics):
+                from klamm.launch.initial_topics import initial_seed
+
+                initial_seed(self._spec, {})
+        except (ValueError, OSError) as error:
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
@@ -285,6 +300,7 @@ class Cluster(Controls[Fault]):
         self._owner = 0
         """The id of the process that started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
+        self._supervisor: Supervisor | None = None
 
     def __repr__(self) -> str:
         state = "not running" if self._host is None else f"at {self.bootstrap_servers}"
@@ -396,6 +412,24 @@ class Cluster(Controls[Fault]):
         return librdkafka(preset, self.bootstrap_servers)
 
     @overridable
+    def kafka_python_config(self) -> dict[str, Any]:
+        """The arguments of a super user client of kafka-python, as in `KafkaProducer(**cluster.kafka_python_config)`."""
+        from klamm.presets.python_clients import kafka_python
+
+        return self._python_config(kafka_python)
+
+    @overridable
+    def aiokafka_config(self) -> dict[str, Any]:
+        """The arguments of a super user client of aiokafka, as in `AIOKafkaProducer(**cluster.aiokafka_config)`."""
+        from klamm.presets.python_clients import aiokafka
+
+        return self._python_config(aiokafka)
+
+    def _python_config(self, security: Callable[[Preset], dict[str, Any]]) -> dict[str, Any]:
+        preset = self._running().preset
+        return {"bootstrap_servers": self.bootstrap_servers} | ({} if preset is None else security(preset))
+
+    @overridable
     def client_properties(self) -> str:
         """The content of a properties file for a super user client, for Java clients and Kafka's tools."""
         if (preset := self._running().preset) is None:
@@ -431,10 +465,19 @@ class Cluster(Controls[Fault]):
         return self
 
     def stop(self) -> None:
-        """Stop all nodes, and remove all data except a `data_dir` that you have given.
+        """Stop all applications and nodes, and remove all data except a `data_dir` that you have given.
 
         Calling it again does nothing, and so does calling it in a forked child.
         """
+        __tracebackhide__ = True
+        supervisor, self._supervisor = self._supervisor, None
+        try:
+            if supervisor is not None and os.getpid() == self._owner:
+                supervisor.close()
+        finally:
+            self._stop_nodes()
+
+    def _stop_nodes(self) -> None:
         try:
             for watcher in testing.watchers if self._host is not None and os.getpid() == self._owner else ():
                 watcher.stopping(self)
@@ -451,6 +494,7 @@ class Cluster(Controls[Fault]):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        __tracebackhide__ = True
         self.stop()
 
     async def __aenter__(self) -> Self:
@@ -556,6 +600,56 @@ class Cluster(Controls[Fault]):
                 raise (refusal if refusal.status == TIMED_OUT else error) from None
         self._await_topic(name, is_applied, timeout_s)
 
+    def run(
+        self,
+        application: Callable[..., object] | str | Sequence[str | os.PathLike[str]],
+        /,
+        *arguments: object,
+        stop: Callable[[], object] | None = None,
+        env: Mapping[str, object] | None = None,
+        cwd: str | os.PathLike[str] | None = None,
+    ) -> Application:
+        """Start the application under test. If it crashes, the test's current or next wait raises its error.
+
+        Args:
+            application: A function, which runs on a thread; an async function, which runs as a task; or a command, as
+                a list of words or as a string. A command gets the cluster's address in `KAFKA_BOOTSTRAP_SERVERS`, and in
+                place of `{bootstrap_servers}` in its words and variables.
+            *arguments: The arguments of the function, or further words of the command.
+            stop: A function that makes the application's function return. By default, a function is stopped with
+                KeyboardInterrupt, and an async function is cancelled.
+            env: Environment variables of the command, in addition to those of the test.
+            cwd: The working directory of the command.
+
+        Raises:
+            ApplicationError: The command cannot be started.
+
+        Example:
+            ```python
+            with cluster.run(billing.main, cluster.client_config):
+                cluster.produce("orders", "tea")
+                cluster.records("invoices", count=1)
+            ```
+        """
+        __tracebackhide__ = True
+        from klamm.testing.applications.supervisor import Supervisor, cluster_variables, command_words
+
+        supervisor = self._supervisor = self._supervisor or Supervisor(self._control)
+        servers = self.bootstrap_servers
+        if callable(application):
+            if env is not None or cwd is not None:
+                raise TypeError("env and cwd need a command: a function shares them with the test")
+            started = supervisor.run_function(application, arguments, stop)
+        elif stop is not None:
+            raise TypeError("stop needs a function as the application: a command is stopped with SIGTERM")
+        else:
+            variables = {**cluster_variables(servers, self._brokers[0].urls.get("registry")), **(env or {})}
+            command = [*command_words(application), *arguments]
+            started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
+        for watcher in testing.watchers:
+            watcher.launched(started)
+        return started
+
     def topics(self) -> list[str]:
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
         from klamm.client.topics import list_topics
@@ -580,6 +674,7 @@ class Cluster(Controls[Fault]):
         raise NoSuchPartition(topic, partition)
 
     def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
+        __tracebackhide__ = True
         if name == "reset":
             keep = testing.reset_keeps if arguments.get("keep") is None else arguments["keep"]
             arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
@@ -590,6 +685,34 @@ class Cluster(Controls[Fault]):
 
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
+        __tracebackhide__ = True
+        # A generator can only be consumed here, because it is the test's code and cannot be pickled.
+        arguments = {key: list(each) if isinstance(each, Iterator) else each for key, each in arguments.items()}
+        run = partial(self._control, name, **arguments)
+        if name == "records" and callable(arguments.get("where")):
+            from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S
+            from klamm.testing.record_waits import matching_records
+
+            run = partial(matching_records, self._control, arguments, DEFAULT_S if self._kafka is None else TIMEOUT_S)
+        for watcher in testing.watchers if name in ("reset", "restore") and os.getpid() == self._owner else ():
+            watcher.resetting(self)
+        try:
+            return run() if self._supervisor is None or not _is_wait(name, arguments) else self._supervisor.guard(run)
+        except ControlError as error:
+            if error.status == TIMED_OUT and is_in_event_loop():
+                self._explain_blocked_loop(name, error)
+            raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
+
+    def _explain_blocked_loop(self, name: str, error: ControlError) -> None:
+        effect = f"the test's event loop, so async clients could not run meanwhile: use `await cluster.aio.{name}(...)`"
+        error.add_note(f"This call blocked {effect}")
+        with contextlib.suppress(ClusterError):
+            self._control(
+                "note", text=f"The blocking call cluster.{name}(...) in an async test blocked {effect}.", is_cause=True
+            )
+
+    def _control(self, name: str, /, **arguments: Any) -> Any:
+        __tracebackhide__ = True
         host = self._running()
         if os.getpid() != self._owner:
             if name == "reset":
@@ -598,17 +721,12 @@ class Cluster(Controls[Fault]):
                 return forks.call(host, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
-        with _real_files(host) if name == "node" else contextlib.nullcontext():
+        with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
             try:
                 return host.control(name, arguments)
             except ControlError as error:
                 if error.status == NOT_OFFERED:
                     _skip(error.message)
-                elif error.status == TIMED_OUT and is_in_event_loop():
-                    error.add_note(
-                        f"This call blocked the test's event loop, so async clients could not run meanwhile: "
-                        f"use `await cluster.aio.{name}(...)`"
-                    )
                 raise
 
     def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
@@ -653,6 +771,13 @@ def _before_fork() -> None:
 
 if sys.platform != "win32":
     os.register_at_fork(before=_before_fork)
+
+
+def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
+    """Return whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule."""
+    if name == "records":
+        return bool(arguments.get("count")) or arguments.get("where") is not None
+    return name == "wait" and arguments.get("hits") != 0
 
 
 def _number(value: Any) -> Any:

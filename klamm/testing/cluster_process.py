@@ -18,7 +18,7 @@ import threading
 from base64 import b64decode, b64encode
 from typing import IO, TYPE_CHECKING, Any, Final
 
-from klamm.control.errors import ClusterError
+from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError
 from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
@@ -97,7 +97,11 @@ class ClusterProcess:
         self._change("kill_node", node_id)
 
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
-        return self._call("control", name, arguments)
+        try:
+            pickled = pickle.dumps(dict(arguments))
+        except (pickle.PicklingError, TypeError, AttributeError, RecursionError) as error:
+            raise _not_plain_data(name, error) from None
+        return self._call("control", name, pickled)
 
     def open_private_port(self, timeout_s: float) -> str:
         return str(self._call("open_private_port", timeout_s))
@@ -183,6 +187,17 @@ def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: C
     ClusterThread(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin)
 
 
+def _unpickled(name: str, arguments: bytes) -> Any:
+    try:
+        return pickle.loads(arguments)
+    except (ImportError, AttributeError) as error:  # an argument's class exists only in the test's process
+        raise _not_plain_data(name, error) from None
+
+
+def _not_plain_data(name: str, error: Exception) -> ControlError:
+    return ControlError(BAD_ARGUMENT, f"the arguments of {name} must be plain data, such as strings and dicts: {error}")
+
+
 def main() -> None:
     """Serve the parent's calls in the child process."""
     writing, started = threading.Lock(), list[ClusterThread]()
@@ -195,6 +210,8 @@ def main() -> None:
                 _start(*arguments, on_begin=started.append)
                 result = started[0].preset, started[0].control_url
             else:
+                if method == "control":
+                    arguments = arguments[0], _unpickled(*arguments)
                 result = running[number].run(lambda: getattr(started[0], method)(*arguments))
         except Exception as error:
             result = error if isinstance(error, ClusterError) else RuntimeError(f"{type(error).__name__}: {error}")

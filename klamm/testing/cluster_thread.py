@@ -30,6 +30,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
+    from klamm.control.nodes import NodeStarts
     from klamm.engine.choice import KafkaChoice
     from klamm.launch.spec import ClusterSpec
 
@@ -78,6 +79,7 @@ class ClusterThread:
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
         self._error: BaseException | None = None
+        self._starts: NodeStarts | None = None
         self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
         try:
@@ -117,28 +119,42 @@ class ClusterThread:
         return str(self._call(self._runner.open_private_port(), timeout_s=timeout_s))
 
     def start_node(self, node_id: int) -> None:
-        """Start a stopped node, and wait until it serves. Raises ClusterError."""
+        """Start a stopped node, and wait until it serves, unless it lacks a quorum. Raises ClusterError."""
         try:
-            self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), self._timeout_s))
+            self._call(asyncio.wait_for(self._start_node(self._node(node_id)), self._timeout_s))
         except Exception as error:
-            self.kill_node(node_id)
+            self._call(self._node(node_id).kill())
             voters = [node for node in self._runner.nodes if node.plan.is_controller]
             running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
             has_quorum = 2 * running > len(voters)
             raise _not_started(f"node {node_id}", error, self._timeout_s, has_quorum=has_quorum) from error
 
+    async def _start_node(self, node: NodeRunner) -> None:
+        from klamm.control.nodes import NodeStarts
+
+        cluster = self._controlled
+        self._list_in_timeline(node, "start")
+        self._starts = cluster.singleton(NodeStarts)
+        self._starts.begin(cluster, node)
+        await self._starts.finish_with_quorum(cluster)
+
     def stop_node(self, node_id: int) -> None:
         try:
-            self._call(asyncio.wait_for(self._end_node(node_id, is_clean=True), self._timeout_s))
+            self._call(asyncio.wait_for(self._end_node(self._node(node_id), is_clean=True), self._timeout_s))
         except TimeoutError:
             self.kill_node(node_id)
 
     def kill_node(self, node_id: int) -> None:
-        self._call(self._end_node(node_id, is_clean=False))
+        self._call(self._end_node(self._node(node_id), is_clean=False))
 
-    def _end_node(self, node_id: int, *, is_clean: bool) -> Coroutine[Any, Any, None]:
-        node = self._node(node_id)
-        return self._controlled.end_node(node, is_clean=is_clean)
+    async def _end_node(self, node: NodeRunner, *, is_clean: bool) -> None:
+        self._list_in_timeline(node, "stop" if is_clean else "kill")
+        await self._controlled.end_node(node, is_clean=is_clean)
+
+    def _list_in_timeline(self, node: NodeRunner, action: str) -> None:
+        from klamm.control.timeline import add_control
+
+        add_control(self._controlled, "node", {"id": node.serving.node_id, "do": action})
 
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
         """Run a control, and return its result. Raises ControlError."""
@@ -213,6 +229,8 @@ class ClusterThread:
                 ports.nodes_listen()
                 self._is_settled.set()
                 await self._stopping.wait()
+                if self._starts is not None:
+                    await self._starts.cancel()
                 # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
                 # leaders.
                 if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None):

@@ -19,6 +19,7 @@ import pytest
 from klamm import testing
 
 if TYPE_CHECKING:
+    from klamm.testing.applications.application import Application
     from klamm.testing.cluster import Cluster
     from klamm.testing.faults import Fault
 
@@ -29,6 +30,7 @@ _ENGINE_OPTIONS: Final = {
     "provider": "where Kafka comes from: containers, jars, or auto, the default",
     "kafka_home": "an installation of Kafka to run",
 }
+_REPORT_S: Final = 15
 _USE_OWN: Final = "use the fixture klamm_cluster"
 
 
@@ -159,20 +161,22 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             pytest.fail(f"{reason}: set `pytestmark = pytest.mark.klamm(...)`, or {_USE_OWN}", False)
     elif "klamm_session_cluster" in fixtures:
         reason = "the marker klamm cannot apply to klamm_session_cluster, which all modules share"
-        pytest.fail(f"{reason}: {_USE_OWN} or klamm_module_cluster", False)
+        pytest.fail(f"{reason}: {_USE_OWN} or klamm_module_cluster, or override klamm_session_arguments", False)
 
 
 # -- the fixtures --
 
 
-def _cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    arguments, reason = _arguments(request.node), ""
+def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Cluster]:
+    """Run a cluster with the arguments of the markers, or of the fixture `klamm_session_arguments` if `given`."""
+    __tracebackhide__ = True
+    arguments, reason = given or _arguments(request.node), ""
     try:
         cluster = testing.Cluster(**arguments)
     except (TypeError, ValueError) as error:
         reason = str(error).replace("Cluster.__init__()", "Cluster")
     if reason:
-        pytest.fail(f"invalid marker klamm: {reason}", False)
+        pytest.fail(f"invalid {'fixture klamm_session_arguments' if given else 'marker klamm'}: {reason}", False)
     with cluster:
         faults = [testing.Fault(cluster, number) for number, _ in enumerate(arguments.get("faults", ()), 1)]
         yield cluster
@@ -197,9 +201,15 @@ def klamm_module_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="session")
-def klamm_session_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+def klamm_session_arguments() -> dict[str, Any]:
+    """The arguments of `Cluster` for `klamm_session_cluster`. Override this fixture in your conftest.py."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def klamm_session_cluster(request: pytest.FixtureRequest, klamm_session_arguments: dict[str, Any]) -> Iterator[Cluster]:
     """One cluster for the whole run, or one per xdist worker. Call `reset()` between tests."""
-    yield from _cluster(request)
+    yield from _cluster(request, klamm_session_arguments)
 
 
 # -- rules that never applied, and reports --
@@ -228,10 +238,16 @@ class _Watcher:
         """
         self._reports: list[str] = []
         """The reports of the clusters that the current test has stopped."""
+        self._before_reset: dict[Cluster, str] = {}
         self._faults: list[Fault] = []
         """The fault rules of the current test for which it has not been checked yet whether they were applied."""
         self._added: list[Fault] = []
         """The fault rules to remove after the current test."""
+        self._applications: list[Application] = []
+        """The applications to stop after the current test."""
+        self._item: pytest.Item | None = None
+        self.is_tearing_down = False
+        """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
         """The number of class, module or session fixtures that are being set up at the moment.
@@ -265,6 +281,18 @@ class _Watcher:
             self._faults.append(fault)
             self._added.append(fault)
 
+    def launched(self, application: Application) -> None:
+        if not self._wider_fixtures:
+            self._applications.append(application)
+
+    def resetting(self, cluster: Cluster) -> None:
+        """Save the report of a test that has failed, but resets its cluster before pytest hears of the failure.
+
+        That happens in a `finally` block, and in the `tearDown` of a unittest case, whose failures are in `_excinfo`.
+        """
+        if cluster in self._running and (sys.exception() or getattr(self._item, "_excinfo", None)):
+            self._before_reset.setdefault(cluster, self._report(cluster))
+
     def stopping(self, cluster: Cluster) -> None:
         """Save the report of a cluster that is stopping, and check whether its fault rules were applied.
 
@@ -277,7 +305,9 @@ class _Watcher:
 
     def _report(self, cluster: Cluster) -> str:
         with contextlib.suppress(testing.ClusterError):
-            text = cluster.report(self._running[cluster], timeout=0)["text"]
+            # The full report takes some milliseconds, which is too much for each test that passes.
+            timeout_s = 0 if self.is_tearing_down else _REPORT_S
+            text = cluster.control("report", since=self._running[cluster], timeout=timeout_s)["text"]
             return text and f"cluster {cluster.bootstrap_servers}\n{text}"
         return ""
 
@@ -292,15 +322,23 @@ class _Watcher:
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         """Remove the fault rules of a failed or skipped test, so that they cannot affect the next test."""
         yield
+        while self._applications:  # those that a fixture has started on a shared cluster
+            with contextlib.suppress(Exception):
+                self._applications.pop().close()
         while self._added:
             _clear(self._added.pop())
 
     def pytest_runtest_logstart(self) -> None:
         self._reports, self._faults, self._added, self._failures, self.skip_reason = [], [], [], [], ""
+        self._before_reset, self.is_tearing_down = {}, False
         if self._running:
             from klamm.system import real_time
 
             self._running = dict.fromkeys(self._running, real_time.time_ns() // 1_000_000)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        self._item = item
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
@@ -311,10 +349,13 @@ class _Watcher:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """Fail a test whose fault rules or `klamm` marker had no effect.
+        """Fail a test whose application has crashed, or whose fault rules or `klamm` marker had no effect.
 
         This hook runs only if the test itself has passed.
         """
+        __tracebackhide__ = True
+        for application in self._applications:
+            application.raise_crash()
         self._check(list(self._faults))
         if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
@@ -324,7 +365,9 @@ class _Watcher:
 
     def reports(self) -> str:
         """Return the text of each cluster's `report` for the current test."""
-        return "\n\n".join(filter(None, [*self._reports, *map(self._report, list(self._running))]))
+        self.is_tearing_down = False
+        earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
+        return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
 
 
 class _Sections:
@@ -347,3 +390,4 @@ class _Sections:
             report.outcome, report.longrepr = "skipped", (str(item.path), (item.location[1] or 0) + 1, reason)
         if report.failed and (text := self._watcher.reports()):
             report.sections.append((_SECTION, text))
+        self._watcher.is_tearing_down = report.when != "setup"  # a failed test has its report now

@@ -27,6 +27,7 @@ class Cancellation:
 
         Any callback that it registers with `on_cancel` is added to this object.
         """
+        __tracebackhide__ = True
         token = _CURRENT.set(self)
         try:
             return function()
@@ -67,6 +68,7 @@ async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) 
     If the task is cancelled, the function's `on_cancel` callbacks run. With `is_cleanup`, the function runs to
     completion even if the task is being cancelled.
     """
+    __tracebackhide__ = True
     cancellation = Cancellation()
     try:
         if _is_in_asyncio():

@@ -75,11 +75,13 @@ _DESCRIPTIONS: Final = {
         '(../guides/running.md#emulating-an-older-broker), such as `"2.8"` or `"3.9,Fetch=11"`.',
     },
     "Test setup": {
-        "topics": '[Topics to create at startup](../guides/test-data.md#topics), such as `["orders:6"]`.',
+        "topics": '[Topics to create at startup](../guides/test-data.md#topics), such as `["orders:6"]` or '
+        '`[{"name": "prices", "config": {"cleanup.policy": "compact"}}]`.',
         "seed": "A [seed file](../guides/test-data.md#seed-files) with topics, schemas and records to create at "
-        "startup.",
+        "startup. In Python and JSON, it can also be the file's content.",
         "faults": "[Fault rules](fault-rules.md) that apply from startup, such as "
-        '`["api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS"]`.',
+        '`["api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS"]`. In Python and JSON, a rule can also be a mapping '
+        "of its keys.",
         "control": "Opens a [control port](http-services.md#control-port) for other processes. Pass a port or "
         f'`"host:port"`. If you give no port or pass `true`, `klamm start` uses {CONTROL_PORT} and a test cluster '
         "uses a free port.",
@@ -140,8 +142,9 @@ def _blocks() -> Iterator[str]:
 
 def _json_type(name: str) -> str:
     annotation = str(inspect.get_annotations(ClusterSpec)[name])
-    for container, json_type in (("Mapping", "object"), ("Sequence", "list of strings")):
-        if container in annotation:
-            return json_type
-    scalars = {"bool": "boolean", "int": "integer", "str": "string"}
+    if annotation.startswith("Mapping"):
+        return "object"
+    if annotation.startswith("Sequence"):
+        return "list of strings" + " or objects" * ("Mapping" in annotation)
+    scalars = {"bool": "boolean", "int": "integer", "str": "string", "Mapping": "object"}
     return " or ".join(json_type for python_type, json_type in scalars.items() if python_type in annotation)

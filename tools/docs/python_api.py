@@ -20,8 +20,10 @@ _EXCEPTIONS: Final = """\
 It is also raised if you use a cluster, node or service that is not running. |
 | `klamm.testing.ControlError` | A control fails. This is a subclass of `ClusterError`. |
 | `klamm.testing.ControlTimeoutError` | A control times out. This is a subclass of `ControlError` and `TimeoutError`. |
+| `klamm.testing.ApplicationError` | The application under test cannot be started or stopped, or a command has \
+exited with an error. |
 | `klamm.kproto.errors.KafkaError` | The cluster rejects a method's request. `code` is Kafka's error code. |"""
-_HANDLES: Final = ("klamm.testing.ClusterNode", "klamm.testing.Fault")
+_HANDLES: Final = ("klamm.testing.Application", "klamm.testing.ClusterNode", "klamm.testing.Fault")
 """The classes that users get from a cluster, and do not construct."""
 _NO_CONSTRUCTOR: Final = "\n    options:\n      merge_init_into_class: false"
 _TYPES: Final = (

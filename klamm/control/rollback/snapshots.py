@@ -171,7 +171,7 @@ async def _end_all(
         transactions = restore_fixups.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
             connections.detach(broker)
-        await asyncio.gather(*(call.cluster.end_node(node, is_clean=False) for node in nodes))
+        await call.cluster.kill_nodes(nodes)
         return transactions
 
     transactions = await call.retry(attempt)

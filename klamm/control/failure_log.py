@@ -1,15 +1,17 @@
-"""The `report` control: the recent errors, group events and warnings of the brokers, for a failed test's output."""
+"""Records the brokers' failed requests, group events and warnings for the report, and keeps them over restarts."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
 import os
 import threading
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from klamm.control.call import ControlCall
+from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
@@ -21,78 +23,70 @@ from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
 
 if TYPE_CHECKING:
-    from klamm.control import results
     from klamm.control.engine_interface import ReportRow
     from klamm.kproto.message_summary import TopicLookup
     from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 _KEPT: Final = 500
-_SHOWN: Final = 20
-"""The maximum number of entries of each kind in a report. The latest entries are shown."""
 _ERRORS_MAX: Final = 3
 """The number of errors that are listed for one response."""
-_TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
+_KINDS: Final = ("errors", "events", "warnings")
 
 
-async def report(call: ControlCall, *, since: int | None) -> results.Report:
-    """Report what happened after the time `since`, in ms since the epoch.
+class _SavedRows:
+    """What the brokers had recorded when they were stopped, and the time of each broker's last stop."""
 
-    A node's entries are lost when the node stops.
-    """
-    since = since or 0
-    seen = await call.cluster.run_on_running_brokers(_report_rows, since)
-    result: dict[str, Any] = {}
-    lines: list[str] = []
-    for kind, title in _TITLES.items():
-        of_all = [row for of_broker in seen for row in of_broker[kind]]
-        if kind == "warnings":  # nodes in one process share their warnings
-            of_all = list({row["id"]: {"time": row["time"], "text": row["text"]} for row in of_all}.values())
-        rows = sorted(of_all, key=lambda row: row["time"])
-        if kind != "events":  # two events with the same text are still two events
-            rows = _without_repetitions(rows)
-        result[kind] = rows[-_SHOWN:]
-        if rows:
-            lines.append(f"{title}{f' (the last {_SHOWN} of {len(rows)})' * (len(rows) > _SHOWN)}:")
-            lines += map(_line, result[kind])
-    result["faults"] = []
-    if "faults" in call.cluster.repeated:
-        from klamm.control.faults import FaultLedger
+    def __init__(self) -> None:
+        self.rows: dict[str, deque[ReportRow]] = {kind: deque(maxlen=_KEPT) for kind in _KINDS}
+        self.until_ms: dict[int, int] = {}
 
-        result["faults"] = await call.cluster.singleton(FaultLedger).describe_since(call.cluster, since)
-        lines += ["fault rules:"] * bool(result["faults"]) + [f"  {row['text']}" for row in result["faults"][-_SHOWN:]]
-    if down := [str(node_id) for node_id, node in call.cluster.nodes.items() if not node.is_ready]:
-        lines.append(f"nodes that are not running: {', '.join(down)}")
-    return {
-        "errors": result["errors"],
-        "events": result["events"],
-        "warnings": result["warnings"],
-        "faults": result["faults"],
-        "text": "\n".join(lines),
-    }
+    async def newer(self, node: ControlledNode, since_ms: int = 0) -> dict[str, list[ReportRow]]:
+        """Return the rows of a broker that are not saved yet. Raises KafkaError if it is not running."""
+        since_ms = max(since_ms, self.until_ms.get(node.serving.node_id, 0))
+        rows: dict[str, list[ReportRow]] = await node.call(_report_rows, [since_ms])
+        return rows
+
+    async def save(self, node: ControlledNode) -> None:
+        for kind, rows in (await self.newer(node)).items():
+            self.rows[kind] += rows
+            times = [self.until_ms.get(node.serving.node_id, 0), *(row["time"] for row in rows)]
+            self.until_ms[node.serving.node_id] = max(times)
 
 
 async def begin_report(call: ControlCall) -> None:
-    async def forget(call: ControlCall) -> None:
-        await call.cluster.run_on_running_brokers(_clear_report)
-
-    call.cluster.on_reset["report"] = forget
+    """Start recording in all brokers."""
+    call.cluster.on_reset["report"] = _forget
+    call.cluster.before_end["report"] = call.cluster.singleton(_SavedRows).save
     await call.cluster.repeat("report", _begin_report)
 
 
-def _without_repetitions(rows: list[ReportRow]) -> list[ReportRow]:
-    """Merge rows that have the same text. Only the last such row is kept, and its `count` says how many there were."""
-    last: dict[str, ReportRow] = {}
-    for row in rows:
-        last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
-    return list(last.values())
+async def recorded_rows(cluster: ControlledCluster, since_ms: int) -> dict[str, list[ReportRow]]:
+    """Return the "errors", "events" and "warnings" after `since_ms` and the last reset, oldest first."""
+    saved = cluster.singleton(_SavedRows)
+    merged = {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in saved.rows.items()}
+
+    async def add(node: ControlledNode) -> None:
+        with contextlib.suppress(KafkaError):
+            for kind, rows in (await saved.newer(node, since_ms)).items():
+                merged[kind] += rows
+
+    await asyncio.gather(*map(add, cluster.brokers))
+    merged["warnings"] = list({row["id"]: row for row in merged["warnings"]}.values())  # nodes may share a process
+    return {kind: sorted(rows, key=lambda row: row["time"]) for kind, rows in merged.items()}
 
 
-def _line(row: ReportRow) -> str:
-    """Format a row as a line that begins with its time in UTC."""
-    seconds, ms = divmod(row["time"] % 86_400_000, 1000)
-    repeated = f" ({row['count']} times)" if row.get("count", 1) > 1 else ""
-    return f"  {seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
+async def _forget(call: ControlCall) -> None:
+    """Clear all rows for a reset. The group events move to the timeline."""
+    from klamm.control.timeline import Entry, Timeline
+
+    timeline = call.cluster.singleton(Timeline)
+    events = (await recorded_rows(call.cluster, timeline.reset_ms))["events"]
+    timeline.entries += [Entry(row["time"], "group", row["text"]) for row in events[-_KEPT:]]
+    timeline.reset_ms = call.cluster.clock.time_ms()
+    for rows in call.cluster.singleton(_SavedRows).rows.values():
+        rows.clear()
+    await call.cluster.run_on_running_brokers(_clear_report)
 
 
 def failure_row(
@@ -100,6 +94,7 @@ def failure_row(
     names: TopicLookup,
 ) -> ReportRow:  # fmt: skip
     """Return the report row for a request that failed, or whose response has error codes."""
+    reported = []
     if isinstance(result, Message):
         reported = errors_in(result, names, _ERRORS_MAX + 1)
         words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in reported[:_ERRORS_MAX]]
@@ -108,7 +103,8 @@ def failure_row(
         outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
     api = APIS[api_key].name
     text = f"{api} v{version} from {client_id} at node {node_id}: {outcome}"
-    return {"time": time_ms, "node": node_id, "api": api, "client_id": client_id, "text": text}
+    row = {"time": time_ms, "node": node_id, "api": api, "client_id": client_id, "text": text}
+    return row | {"error_names": [each.name for each in reported]}
 
 
 # -- inside a broker --

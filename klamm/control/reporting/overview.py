@@ -1,0 +1,129 @@
+"""Describes a cluster's topics and groups for the report. It only reads, and limits its work on a large cluster."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING, Final
+
+from klamm.client import groups, offsets, topics, transactions
+from klamm.client.reading import Reader
+from klamm.control.counting import count_records
+from klamm.control.errors import NotYet
+from klamm.control.positions import group_offsets
+from klamm.control.topics import CreatedTopics, is_automatic
+from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.control import results
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
+    from klamm.kproto.request import TopicPartition
+    from klamm.runtime.steps import Work
+
+_TOPICS_MAX, _GROUPS_MAX = 50, 20
+_COUNTED_MAX: Final = 1000
+"""The number of offsets up to which records are counted. Beyond it, the offsets themselves are the count."""
+
+
+class TopicFacts(NamedTuple):
+    """A topic. `ranges` has the log start and last stable offset of each partition that has a leader."""
+
+    name: str
+    partition_count: int
+    records: int
+    ranges: Mapping[TopicPartition, tuple[int, int]]
+    has_open_transaction: bool
+    is_automatic: bool = False
+
+
+class GroupFacts(NamedTuple):
+    group: groups.Group
+    offsets: results.GroupOffsets
+
+
+class Overview:
+    """The facts that have been collected. They stay incomplete if the cluster does not respond in time.
+
+    The lists of names are complete, while `topics` and `groups` describe only some. A list is None until it is known.
+    """
+
+    def __init__(self) -> None:
+        self.topic_names: list[str] | None = None
+        self.group_ids: list[str] | None = None
+        self.topics: dict[str, TopicFacts] = {}
+        self.groups: dict[str, GroupFacts] = {}
+        self.transactions: list[transactions.Transaction] = []
+        """The open transactions. They are looked up only if one holds back records."""
+
+    async def add_topics(self, call: ControlCall, preferred: Collection[str]) -> None:
+        self.topic_names, described = await call.run_on_any_broker(_topics, preferred)
+        self.topics = {each.name: each for each in described}
+        unexplained = sorted(self.topics.keys() - call.cluster.singleton(CreatedTopics).names)
+        for name in set[str]().union(*await call.run_on_brokers(_automatic_topics, unexplained)):
+            self.topics[name] = self.topics[name]._replace(is_automatic=True)
+        if any(each.has_open_transaction for each in described):
+            self.transactions = await call.run_on_any_broker(_open_transactions)
+
+    async def add_groups(self, call: ControlCall, preferred: Collection[str]) -> None:
+        self.group_ids, described = await call.run_on_any_broker(_groups, preferred)
+        for group in described:
+            with contextlib.suppress(KafkaError):  # the group has been deleted, or its coordinator has moved
+                self.groups[group.group_id] = GroupFacts(
+                    group, await group_offsets(call, group.group_id, None, _COUNTED_MAX)
+                )
+
+
+# -- inside a broker --
+
+
+def _topics(context: NodeContext, preferred: Collection[str]) -> Work[tuple[list[str], list[TopicFacts]]]:
+    listed = [each for each in (yield from context.run(topics.list_topics())) if not each.is_internal]
+    listed = [each for each in listed if each.name != SCHEMAS_TOPIC]
+    chosen = sorted(listed, key=lambda each: each.name not in preferred)[:_TOPICS_MAX]
+    return [each.name for each in listed], (
+        yield from context.run(_describe_topics(sorted(chosen, key=lambda each: each.name)))
+    )
+
+
+def _describe_topics(chosen: list[topics.Topic]) -> Operation[list[TopicFacts]]:
+    partitions = [(topic.name, row.index) for topic in chosen for row in topic.partitions if row.leader_id >= 0]
+    ranges = yield from offsets.log_ranges(partitions, is_committed=True, is_partial=True)
+    watermarks = yield from offsets.list_offsets(ranges, offsets.LATEST, is_partial=True)
+    described = []
+    for topic in chosen:
+        own = {key: ranges[key] for row in topic.partitions if (key := (topic.name, row.index)) in ranges}
+        if 0 < (count := sum(end - start for start, end in own.values())) <= _COUNTED_MAX:
+            starts, ends = ({key: each[side] for key, each in own.items()} for side in (0, 1))
+            count = yield from count_records(Reader(starts, ends, is_committed=True))
+        is_held_back = any(key in watermarks and watermarks[key].offset > end for key, (_, end) in own.items())
+        described.append(TopicFacts(topic.name, len(topic.partitions), count, own, is_held_back))
+        yield
+    return described
+
+
+def _automatic_topics(context: NodeContext, names: list[str]) -> Work[list[str]]:
+    automatic = []
+    for name in names:
+        with contextlib.suppress(NotYet, KafkaError):  # this broker does not know the topic yet
+            if (yield from is_automatic(context, name)):
+                automatic.append(name)
+    return automatic
+
+
+def _open_transactions(context: NodeContext) -> Work[list[transactions.Transaction]]:
+    described = []
+    for name in sorted((yield from context.run(transactions.list_ongoing())))[:_GROUPS_MAX]:
+        described.append((yield from context.run(transactions.describe(name))))  # noqa: PERF401  # it yields
+    return described
+
+
+def _groups(context: NodeContext, preferred: Collection[str]) -> Work[tuple[list[str], list[groups.Group]]]:
+    listed, described = (yield from context.run(groups.list_groups())), []
+    for row in sorted(sorted(listed, key=lambda row: row.group_id not in preferred)[:_GROUPS_MAX]):
+        with contextlib.suppress(KafkaError):
+            described.append((yield from context.run(groups.describe_group(row.group_id, [row.type]))))
+    return [row.group_id for row in listed], described

@@ -1,0 +1,183 @@
+"""The `report` control: collects the parts of the report, and formats them as text."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.errors import ControlError, NotYet
+from klamm.control.failure_log import recorded_rows
+from klamm.control.timeline import Entry, Timeline
+from klamm.kproto.errors import KafkaError, name_of
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.call import ControlCall
+    from klamm.control.engine_interface import ReportRow
+
+_SHOWN: Final = 20
+"""The maximum number of errors, events, warnings and fault rules in a report. The latest ones are shown."""
+_TIMELINE_SHOWN: Final = 50
+_PARTITIONS_SHOWN: Final = 8
+_STEP_S: Final = 1.5
+"""How long the report waits for the topics, for the groups, and for the request log."""
+_NORMAL_ERRORS: Final = frozenset(
+    {
+        "MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS", "COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE",
+        "CONCURRENT_TRANSACTIONS", "ApiVersions: UNSUPPORTED_VERSION", "Metadata: LEADER_NOT_AVAILABLE",
+    }
+)  # fmt: skip
+"""The error codes that are normal steps of the protocol, some only for one API."""
+
+
+async def report(call: ControlCall, *, since: int | None) -> results.Report:
+    cluster, since = call.cluster, since or 0
+    recorded = await recorded_rows(cluster, since)
+    timeline = cluster.singleton(Timeline)
+    entries = [each for each in timeline.entries if each.time > since]
+    entries += [Entry(row["time"], "group", row["text"]) for row in recorded["events"]]
+    faults: list[results.RuleState] = []
+    injected: set[str] = set()
+    if "faults" in cluster.repeated:
+        from klamm.control.faults import FaultLedger
+
+        ledger = cluster.singleton(FaultLedger)
+        faults = await ledger.describe_since(cluster, since)
+        injected = {name_of(ledger.rule(row["id"]).error) for row in faults if row["hits"]}
+        entries += [
+            Entry(hit["time"], "fault", hit["text"]) for hit in await ledger.hits(cluster) if hit["time"] > since
+        ]
+    entries.sort(key=lambda each: each.time)
+    errors = [row for row in recorded["errors"] if not _is_normal(row, injected)]
+    result: results.Report = {
+        "causes": [],
+        "timeline": [{"time": each.time, "kind": each.kind, "text": each.text} for each in entries],
+        "topics": [],
+        "groups": [],
+        "errors": _merged(errors)[-_SHOWN:],
+        "events": _entries(recorded["events"])[-_SHOWN:],
+        "warnings": _merged(recorded["warnings"])[-_SHOWN:],
+        "faults": faults,
+        "text": "",
+    }
+    has_requests = False
+    if call.timeout_s:
+        since = max(since, timeline.reset_ms)
+        has_requests = await _diagnose(call, result, [each for each in entries if each.time > since], since)
+    lines = list(_lines(result, len(_merged(errors)), len(_merged(recorded["warnings"]))))
+    if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
+        lines.append(f"nodes that are not running: {', '.join(down)}")
+    if has_requests or down or entries or result["errors"] or result["warnings"] or faults:
+        result["text"] = "\n".join(lines)
+    return result
+
+
+async def _diagnose(call: ControlCall, result: results.Report, entries: Sequence[Entry], since_ms: int) -> bool:
+    """Add the topics, groups and causes to a report. Returns whether a client has sent a request after `since_ms`."""
+    from klamm.control.reporting.causes import Diagnosis
+    from klamm.control.reporting.overview import Overview
+    from klamm.control.requests.listing import last_request_ms
+
+    overview, has_requests = Overview(), False
+    async with _step(call):
+        await overview.add_topics(call, {each.topic for each in entries if each.topic})
+    async with _step(call):
+        await overview.add_groups(call, {each.group for each in entries if each.group})
+    diagnosis = Diagnosis(call, overview, entries, since_ms)
+    result["causes"] += diagnosis.from_state()
+    async with _step(call):
+        has_requests = (await last_request_ms(call) or 0) >= since_ms + 1
+        async for cause in diagnosis.from_requests():
+            result["causes"].append(cause)
+    result["topics"] = [
+        {"topic": name, "partitions": each.partition_count, "records": each.records, "is_automatic": each.is_automatic}
+        for name, each in overview.topics.items()
+    ]
+    result["groups"] = [
+        {**offsets, "state": group.state, "members": len(group.members)} for group, offsets in overview.groups.values()
+    ]
+    return has_requests
+
+
+@contextlib.asynccontextmanager
+async def _step(call: ControlCall) -> AsyncIterator[None]:
+    """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all."""
+    with contextlib.suppress(TimeoutError, KafkaError, ControlError, NotYet):
+        async with asyncio.timeout(min(_STEP_S * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
+            yield
+
+
+def _is_normal(row: ReportRow, injected: set[str]) -> bool:
+    names = row["error_names"]
+    return bool(names) and all(
+        name not in injected and not _NORMAL_ERRORS.isdisjoint((name, f"{row['api']}: {name}")) for name in names
+    )
+
+
+def _entries(rows: Sequence[ReportRow]) -> list[Any]:
+    """Return rows as `ReportEntry`, without the keys that only klamm itself needs."""
+    return [{key: each for key, each in row.items() if key not in ("id", "thread", "error_names")} for row in rows]
+
+
+def _merged(rows: Sequence[ReportRow]) -> list[results.ReportEntry]:
+    """Merge rows that have the same text. Only the last such row is kept, and its `count` says how many there were."""
+    last: dict[str, ReportRow] = {}
+    for row in rows:
+        last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
+    return _entries(list(last.values()))
+
+
+# -- the text --
+
+
+def _lines(result: results.Report, error_count: int, warning_count: int) -> Iterator[str]:
+    timeline, faults = result["timeline"], result["faults"]
+    sections: list[tuple[str, list[str], int]] = [
+        ("likely causes", [f"- {cause}" for cause in result["causes"]], 0),
+        (
+            "timeline of controls, faults and events of groups",
+            [*map(_line, timeline[-_TIMELINE_SHOWN:])],
+            len(timeline),
+        ),
+        ("topics", [*map(_topic_line, result["topics"])], 0),
+        ("groups", [*map(_group_line, result["groups"])], 0),
+        ("requests with errors", [*map(_line, result["errors"])], error_count),
+        ("warnings", [*map(_line, result["warnings"])], warning_count),
+        ("fault rules", [row["text"] for row in faults[-_SHOWN:]], len(faults)),
+    ]
+    for title, lines, total in sections:
+        if lines:
+            yield f"{title}{f' (the last {len(lines)} of {total})' * (total > len(lines))}:"
+            yield from (f"  {line}" for line in lines)
+
+
+def _line(row: results.ReportEntry | results.TimelineEntry) -> str:
+    """Format a row as a line that begins with its time in UTC."""
+    seconds, ms = divmod(row["time"] % 86_400_000, 1000)
+    repeated = "" if (count := row.get("count", 1)) == 1 else f" ({count} times)"
+    return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
+
+
+def _topic_line(row: results.TopicSummary) -> str:
+    counts = f"{_counted(row['records'], 'record')} in {_counted(row['partitions'], 'partition')}"
+    return f"{row['topic']}: {counts}{', created automatically' * row['is_automatic']}"
+
+
+def _group_line(row: results.GroupSummary) -> str:
+    partitions = sorted(row["partitions"], key=lambda each: not each["lag"])
+    places = [
+        f"{each['topic']}-{each['partition']} "
+        + ("has no commit" if each["offset"] is None else f"at offset {each['offset']}")
+        + f", ends at {each['end']}"
+        for each in partitions[:_PARTITIONS_SHOWN]
+    ]
+    places += [f"{len(partitions) - _PARTITIONS_SHOWN} more partitions"] * (len(partitions) > _PARTITIONS_SHOWN)
+    return "; ".join(
+        [f"{row['group']}: {row['state']}, {_counted(row['members'], 'member')}, lag {row['lag']}", *places]
+    )
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"

@@ -1,0 +1,79 @@
+"""The timeline of a cluster's controls and notes, for the report, and the `note` control.
+
+The timeline belongs to the process that started the nodes, so it survives their restarts. A reset does not clear it.
+"""
+
+from __future__ import annotations
+
+import reprlib
+from collections import deque
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.errors import ControlError
+
+_KEPT: Final = 1000
+_TEXT_MAX: Final = 1000
+_READS: Final = frozenset({"records", "offsets", "requests", "events"})
+"""The controls that are listed only if they fail."""
+_NEVER_LISTED: Final = frozenset({"report", "note"})
+_SHORT: Final = reprlib.Repr()
+_SHORT.maxstring = _SHORT.maxother = 60
+
+
+class Entry(NamedTuple):
+    """A line of the timeline. For a control, `control` is its name, and `topic` and `group` are its arguments."""
+
+    time: int
+    kind: Literal["control", "fault", "group", "note"]
+    text: str
+    control: str = ""
+    topic: str | None = None
+    group: str | None = None
+    has_failed: bool = False
+    is_cause: bool = False
+
+
+class Timeline:
+    """The latest entries, in the order in which they were added."""
+
+    def __init__(self) -> None:
+        self.entries = deque[Entry](maxlen=_KEPT)
+        self.reset_ms = 0
+        """The time of the last reset."""
+
+
+def add_control(
+    cluster: ControlledCluster, name: str, arguments: Mapping[str, Any], error: ControlError | None = None
+) -> None:
+    """Record a control with the arguments that its caller has given, or with `error` its failure."""
+    is_poll = name == "wait" and str(arguments.get("hits")) == "0"
+    if name in _NEVER_LISTED or (error is None and (name in _READS or is_poll)):
+        return
+    text = " ".join([name, *(f"{key}={_shown(value)}" for key, value in arguments.items())])
+    if error is not None:
+        text += f" failed: {error.message.removeprefix(f'{name} ').removeprefix('failed: ')}"
+    topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
+    entry = Entry(cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None)
+    entries = cluster.singleton(Timeline).entries
+    if entry.has_failed and entries and entries[-1].text == entry.text:  # the caller is polling
+        entries.pop()
+    entries.append(entry)
+
+
+def _shown(value: object) -> str:
+    is_word = isinstance(value, str) and len(value) < 250 and value.isprintable() and value.split() == [value]
+    return str(value) if is_word else _SHORT.repr(value)
+
+
+async def note(call: ControlCall, *, text: str, is_cause: bool, topic: str | None) -> results.TimelineEntry:
+    entry = Entry(
+        call.cluster.clock.time_ms(), "note", text[:_TEXT_MAX], "note", topic, has_failed=bool(topic), is_cause=is_cause
+    )
+    call.cluster.singleton(Timeline).entries.append(entry)
+    return {"time": entry.time, "kind": entry.kind, "text": entry.text}

@@ -1,0 +1,81 @@
+"""Runs a user's program together with the processes that it starts, and makes sure that none of them outlives klamm."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+
+
+class ProcessTree:
+    """A program in its own process group. The constructor raises OSError.
+
+    `output` is a pipe with the program's standard output and standard error. On Windows, only the program itself is
+    stopped, and it survives if this process is killed.
+    """
+
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str], directory: str | None = None) -> None:
+        self._watchdog: subprocess.Popen[bytes] | None = None
+        if sys.platform == "win32":
+            from klamm.system.windows_console import ConsoleProcess as Process
+        else:
+            Process = subprocess.Popen
+        self._process = Process(
+            command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT, start_new_session=True,
+        )  # fmt: skip
+        assert self._process.stdout is not None
+        self.pid, self.output = self._process.pid, self._process.stdout
+        self._is_over = False
+        if sys.platform != "win32":
+            self._watchdog = start_watchdog(-self.pid)
+
+    def terminate(self) -> None:
+        """Ask the processes to exit, with SIGTERM, or on Windows with Ctrl-C."""
+        if sys.platform == "win32":
+            self._process.terminate()
+        else:
+            self._signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        if sys.platform == "win32":
+            self._process.kill()
+        else:
+            self._signal(signal.SIGKILL)
+
+    def wait(self) -> int:
+        """Wait until the program has exited, and return its exit status. Call `close` afterwards."""
+        return self._process.wait()
+
+    def has_processes(self) -> bool:
+        """Return whether a process of the group still exists, for example the child of a shell that has exited."""
+        return sys.platform != "win32" and self._signal(0)
+
+    def close(self) -> None:
+        """Kill the processes that are left."""
+        self.kill()
+        self._is_over = True
+        if self._watchdog is not None:
+            with self._watchdog:
+                self._watchdog.kill()
+
+    def _signal(self, number: int) -> bool:
+        if sys.platform != "win32" and not self._is_over:  # afterwards, another process may get the id
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, number)
+                return True
+        return False
+
+
+def start_watchdog(pid: int) -> subprocess.Popen[bytes]:
+    """Start a shell that kills a process, or with a negative `pid` a process group, once this process has exited.
+
+    The shell notices that its standard input has closed, which also happens if this process is killed.
+    """
+    return subprocess.Popen(
+        ["/bin/sh", "-c", f"read -r line; kill -s KILL -- {pid}"],
+        stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True,
+    )  # fmt: skip

@@ -1,0 +1,212 @@
+"""`Application`: a test's handle for the application that `Cluster.run` has started."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self
+
+from klamm.control.arguments import duration_ms
+from klamm.control.errors import ApplicationError
+from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
+from klamm.testing.threads import in_background
+
+if TYPE_CHECKING:
+    from klamm.control.declarations import Duration
+
+_TIMEOUT_S: Final = 10
+
+
+class Listener(Protocol):
+    """The part of a cluster that follows its applications."""
+
+    def note(self, text: str, *, is_cause: bool = False) -> None:
+        """Add a line to the report's timeline."""
+
+    def crashed(self, application: Application) -> None:
+        """End the waits that are running."""
+
+
+class Application:
+    """The application under test, as `Cluster.run` has started it.
+
+    Used with `with` or `async with`, it is stopped at the end of the block, and otherwise at the end of the test. Its
+    crash is raised once: by the current or next wait, or else when it is stopped.
+
+    Example:
+        ```python
+        with cluster.run(["python", "billing.py"]) as billing:
+            cluster.wait(group="billing", lag=0)
+            billing.kill()
+            billing.restart()
+        ```
+    """
+
+    def __init__(
+        self, name: str, launch: Callable[[OnEnd], Launch], stop: Callable[[], object] | None, listener: Listener
+    ) -> None:
+        self._name, self._new_launch, self._ask_to_stop, self._listener = name, launch, stop, listener
+        self._crash: BaseException | None = None
+        """The error of a crash, until it has been raised."""
+        self._start()
+
+    def __repr__(self) -> str:
+        return f"<Application {self._name}, {'running' if self.is_running else 'not running'}>"
+
+    @property
+    def is_running(self) -> bool:
+        return not self._launch.ended.is_set()
+
+    @property
+    def output(self) -> str:
+        """What a command has printed since its latest start, on standard output and standard error."""
+        return self._command("output").output
+
+    @property
+    def pid(self) -> int:
+        """The process id of a command's latest start."""
+        return self._command("pid").processes.pid
+
+    @property
+    def aio(self) -> AsyncApplication:
+        """`stop`, `kill`, `restart` and `wait` as coroutines, for async tests."""
+        return AsyncApplication(self)
+
+    def stop(self, timeout: Duration = _TIMEOUT_S) -> None:
+        """Stop the application, and wait until it has ended. Does nothing if it is not running.
+
+        A command gets SIGTERM, a task is cancelled, and a function gets KeyboardInterrupt, unless `run` was given
+        `stop`. Raises the application's error if it has crashed, and ApplicationError if it does not end in time.
+        """
+        __tracebackhide__ = True
+        launch, timeout_s = self._launch, duration_ms("timeout", timeout) / 1000
+        if self.is_running:
+            self._check_can_wait("stop")
+            self._request_stop()
+            if not launch.ended.wait(timeout_s):
+                if isinstance(launch, CommandLaunch):
+                    self.kill()
+                hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
+                raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
+        self.raise_crash()
+
+    def kill(self) -> None:
+        """Kill a command and its child processes with SIGKILL. Does nothing if it is not running."""
+        command = self._command("kill")
+        if self.is_running:
+            command.is_stopping = True
+            command.kill()
+            command.ended.wait()
+            self._listener.note(f"the test has killed {self._name}")
+
+    def restart(self) -> None:
+        """Stop the application if it is running, and start it again."""
+        __tracebackhide__ = True
+        self.stop()
+        self._start()
+
+    def wait(self, timeout: Duration = _TIMEOUT_S) -> Any:
+        """Wait until the application has ended, and return a function's result or a command's exit status.
+
+        Raises the application's error if it has crashed, and ApplicationError if it is still running after `timeout`.
+        """
+        __tracebackhide__ = True
+        self._check_can_wait("wait")
+        if not self._launch.ended.wait(timeout_s := duration_ms("timeout", timeout) / 1000):
+            raise ApplicationError(f"{self._name} is still running after {timeout_s:g} s")
+        self.raise_crash()
+        return self._launch.result
+
+    def raise_crash(self) -> None:
+        """Raise the application's error if it has crashed, and that error has not been raised yet."""
+        __tracebackhide__ = True
+        crash, self._crash = self._crash, None
+        if crash is not None:
+            raise crash
+
+    def _start(self) -> None:
+        self._listener.note(f"{self._name} starts")
+        self._launch = self._new_launch(self._on_end)
+
+    def _request_stop(self) -> None:
+        if not self._launch.is_stopping:
+            self._launch.is_stopping = True
+            self._listener.note(f"the test stops {self._name}")
+            (self._ask_to_stop or self._launch.interrupt)()
+
+    def _on_end(self, launch: Launch) -> None:
+        if (error := launch.error) is not None:
+            summary = str(error) if isinstance(error, ApplicationError) else f"{type(error).__name__}: {error}"
+            self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
+            error.add_note(f"This error has crashed {self._name}.")
+            self._crash = error
+            self._listener.crashed(self)
+        elif not launch.is_stopping:
+            self._listener.note(f"{self._name} has ended without an error")
+
+    def _command(self, feature: str) -> CommandLaunch:
+        if not isinstance(self._launch, CommandLaunch):
+            raise TypeError(f"{feature} needs a command, but {self._name} is a function in the test's process")
+        return self._launch
+
+    def _check_can_wait(self, method: str) -> None:
+        if self.is_running and not self._launch.can_wait():
+            way_out = f"use `await application.aio.{method}()`, or `async with cluster.run(...)`"
+            raise ApplicationError(
+                f"{self._name} is a task that cannot run while {method} blocks its event loop: {way_out}"
+            )
+
+    def close(self) -> None:
+        """Stop the application like `stop`, but do not wait for a task whose event loop cannot run."""
+        __tracebackhide__ = True
+        if self.is_running and not self._launch.can_wait():
+            self._request_stop()
+        else:
+            self.stop()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
+        __tracebackhide__ = True
+        try:
+            self.close()
+        except Exception as later:
+            if error is None:
+                raise
+            error.add_note(f"Also, {self._name} has failed: {later!r}")
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
+        __tracebackhide__ = True
+        if self.is_running:
+            self._request_stop()  # on this thread, because a stop function such as `asyncio.Event.set` needs it
+        await in_background(partial(self.__exit__, kind, error, trace), is_cleanup=True)
+
+
+class AsyncApplication:
+    """The blocking methods of an `Application` as coroutines."""
+
+    def __init__(self, application: Application) -> None:
+        self._application = application
+
+    async def stop(self, timeout: Duration = _TIMEOUT_S) -> None:
+        __tracebackhide__ = True
+        if self._application.is_running:
+            self._application._request_stop()
+        await in_background(partial(self._application.stop, timeout), is_cleanup=True)
+
+    async def kill(self) -> None:
+        await in_background(self._application.kill, is_cleanup=True)
+
+    async def restart(self) -> None:
+        __tracebackhide__ = True
+        await self.stop()
+        self._application._start()  # on this thread, so that a task runs in this event loop
+
+    async def wait(self, timeout: Duration = _TIMEOUT_S) -> Any:
+        __tracebackhide__ = True
+        return await in_background(partial(self._application.wait, timeout))

@@ -1,0 +1,208 @@
+"""One run of an application: a function on a thread, an async function as a task, or a command."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import contextlib
+import ctypes
+import inspect
+import sys
+import threading
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import Any, Final
+
+from klamm.control.errors import ApplicationError
+from klamm.system import real_time
+from klamm.system.process_tree import ProcessTree
+from klamm.system.processes import status_text
+
+OnEnd = Callable[["Launch"], None]
+_OUTPUT_CHUNKS: Final = 10_000
+_CHUNK_BYTES: Final = 8192
+_SHOWN_LINES: Final = 20
+_POLL_S: Final = 0.01
+_OUTPUT_S: Final = 1.0
+"""How long to wait for a command's last output. A process that has left the group may keep the pipe open."""
+
+
+class Launch(ABC):
+    """A run of an application. When it is over, `on_end` is called, and then `ended` is set.
+
+    `error` is the reason for a crash, or None. `result` is a function's result or a command's exit status.
+    """
+
+    hint = "pass stop=, a function that makes it return"
+    """What to do if the application ignores the request to stop."""
+
+    def __init__(self, on_end: OnEnd) -> None:
+        self._on_end = on_end
+        self.ended = threading.Event()
+        self.is_stopping = False
+        self.result: Any = None
+        self.error: BaseException | None = None
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """Ask the application to stop."""
+
+    def can_wait(self) -> bool:
+        """Return whether the application can end while the calling thread is blocked."""
+        return True
+
+    def _fail(self, error: BaseException) -> None:
+        """Record the exception that has ended a function, unless the function has only exited normally."""
+        if isinstance(error, SystemExit) and error.code in (None, 0):
+            return
+        if self.is_stopping and isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError):
+            return
+        trace = error.__traceback__
+        while trace is not None and trace.tb_frame.f_globals is globals():
+            trace = trace.tb_next
+        self.error = error.with_traceback(trace)
+        if isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError):  # these would end the test run
+            self.error = ApplicationError(f"the application has raised {error!r}")
+            self.error.__cause__ = error
+
+    def _end(self) -> None:
+        try:
+            self._on_end(self)
+        finally:
+            self.ended.set()
+
+
+class ThreadLaunch(Launch):
+    """Runs a function on a thread. It is interrupted with KeyboardInterrupt, as by Ctrl-C."""
+
+    def __init__(self, function: Callable[[], object], on_end: OnEnd) -> None:
+        super().__init__(on_end)
+        self._lock, self._has_begun = threading.Lock(), threading.Event()
+        self._is_interruptible = True
+        self._thread = threading.Thread(target=self._run, args=[function], name="klamm-application", daemon=True)
+        self._thread.start()
+        self._has_begun.wait()
+
+    def interrupt(self) -> None:
+        with self._lock:
+            if self._is_interruptible:
+                self._is_interruptible = False
+                self._raise_in_thread(ctypes.py_object(KeyboardInterrupt))
+
+    def _raise_in_thread(self, kind: object) -> None:
+        """Make the thread raise an exception as soon as it runs Python code. None withdraws the exception."""
+        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread.ident or 0), kind)
+
+    def _run(self, function: Callable[[], object]) -> None:
+        try:
+            try:
+                self._has_begun.set()
+                self.result = function()
+            finally:
+                with self._lock:
+                    self._is_interruptible = False
+            if inspect.iscoroutine(self.result):
+                self.result.close()
+                raise TypeError("the function has returned a coroutine: pass the async function itself to run")
+        except BaseException as error:
+            self._fail(error)
+        self._end()
+
+
+class TaskLaunch(Launch):
+    """Runs a coroutine as a task of the running event loop, or on its own thread if no loop is running.
+
+    It is interrupted by cancelling the task.
+    """
+
+    hint = "it must not suppress asyncio.CancelledError"
+
+    def __init__(self, coroutine: Coroutine[Any, Any, object], on_end: OnEnd) -> None:
+        super().__init__(on_end)
+        self._coroutine, self._has_own_loop = coroutine, _running_loop() is None
+        self._loop = _running_loop() or asyncio.new_event_loop()
+        self._task = self._loop.create_task(self._run())
+        self._task.add_done_callback(self._done)
+        if self._has_own_loop:
+            threading.Thread(target=self._run_loop, name="klamm-application", daemon=True).start()
+
+    def interrupt(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self._task.cancel)
+
+    def can_wait(self) -> bool:
+        return self._has_own_loop or (self._loop.is_running() and self._loop is not _running_loop())
+
+    async def _run(self) -> None:
+        try:
+            self.result = await self._coroutine
+        except BaseException as error:
+            self.is_stopping |= self._task.cancelling() > 0  # for example, the test's event loop is closing
+            self._fail(error)
+
+    def _done(self, _: object) -> None:
+        self._coroutine.close()  # in case the task was cancelled before it began
+        if not self._has_own_loop:
+            self._end()
+
+    def _run_loop(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+            runner.run(asyncio.wait([self._task]))
+        self._end()
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    with contextlib.suppress(RuntimeError):
+        return asyncio.get_running_loop()
+    return None
+
+
+class CommandLaunch(Launch):
+    """Runs a command, and copies its output to this process's standard output. The constructor raises OSError."""
+
+    hint = "it has ignored SIGTERM, and was killed"
+
+    def __init__(
+        self, command: Sequence[str], environment: Mapping[str, str], directory: str | None, on_end: OnEnd
+    ) -> None:
+        super().__init__(on_end)
+        self.processes = ProcessTree(command, environment, directory)
+        self._chunks = deque[str](maxlen=_OUTPUT_CHUNKS)
+        self._copying = threading.Thread(target=self._copy_output, name="klamm-application", daemon=True)
+        self._is_killed = False
+        self._copying.start()
+        threading.Thread(target=self._watch, name="klamm-application", daemon=True).start()
+
+    @property
+    def output(self) -> str:
+        return "".join(self._chunks.copy())
+
+    def interrupt(self) -> None:
+        self.processes.terminate()
+
+    def kill(self) -> None:
+        self._is_killed = True
+        self.processes.kill()
+
+    def _copy_output(self) -> None:
+        decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        with self.processes.output as pipe:
+            while data := pipe.read1(_CHUNK_BYTES):  # type: ignore[attr-defined]
+                self._chunks.append(text := decoder.decode(data))
+                with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
+                    sys.stdout.write(text)
+
+    def _watch(self) -> None:
+        self.result = self.processes.wait()
+        was_stopping = self.is_stopping
+        # A wrapper script may exit before the application has shut down. The output ends when both have.
+        while was_stopping and not self._is_killed and self._copying.is_alive() and self.processes.has_processes():
+            real_time.sleep(_POLL_S)
+        self.processes.close()
+        self._copying.join(_OUTPUT_S)
+        if self.result != 0 and not was_stopping:
+            lines = self.output.splitlines()[-_SHOWN_LINES:]
+            ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
+            self.error = ApplicationError(f"the command has exited with {status_text(self.result)}{ending}")
+        self._end()

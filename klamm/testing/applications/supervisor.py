@@ -1,0 +1,135 @@
+"""Starts a cluster's applications, and ends the test's waits when one of them crashes."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import os
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from klamm.control.errors import ApplicationError, ClusterError
+from klamm.testing import fake_files
+from klamm.testing.applications.application import Application
+from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
+from klamm.testing.threads import Cancellation, on_cancel
+
+R = TypeVar("R")
+
+_ADDRESS_VARIABLES: Final = ("KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER")
+"""Quarkus reads the first variable too."""
+_REGISTRY_VARIABLES: Final = ("SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL")
+_PLACEHOLDER: Final = "{bootstrap_servers}"
+_NAME_MAX: Final = 100
+
+
+def cluster_variables(bootstrap_servers: str, registry_url: str | None) -> dict[str, str]:
+    """Return the environment variables that tell a command where the cluster is."""
+    variables = dict.fromkeys(_ADDRESS_VARIABLES, bootstrap_servers)
+    return variables | (dict.fromkeys(_REGISTRY_VARIABLES, registry_url) if registry_url else {})
+
+
+def command_words(command: object) -> list[object]:
+    """Return the words of a command that is a list, a path or a string. No shell is involved. Raises TypeError."""
+    if inspect.iscoroutine(command):
+        command.close()
+        raise TypeError("run needs the async function and its arguments, as in run(main, config), not a coroutine")
+    words = [command] if isinstance(command, os.PathLike) else command
+    if isinstance(command, str):
+        words = shlex.split(command.replace("\\", "\\\\") if os.name == "nt" else command)
+    if not isinstance(words, list | tuple) or not words:
+        raise TypeError(f"run needs a function, or a command as a list of words, not {command!r:.80}")
+    return list(words)
+
+
+class Supervisor:
+    """The applications of one cluster. `control` runs one of that cluster's controls by its name."""
+
+    def __init__(self, control: Callable[..., Any]) -> None:
+        self._control = control
+        self._applications: list[Application] = []
+        self._waits: dict[Cancellation, Application | None] = {}
+        """The running waits, each with the application whose crash has ended it."""
+
+    def run_function(
+        self, function: Callable[..., object], arguments: Sequence[object], stop: Callable[[], object] | None
+    ) -> Application:
+        named = function.func if isinstance(function, partial) else function
+        name, bound = (
+            getattr(named, "__qualname__", type(named).__name__).rpartition("<locals>.")[2],
+            partial(function, *arguments),
+        )
+
+        def launch(on_end: OnEnd) -> Launch:
+            if inspect.iscoroutinefunction(function):
+                return TaskLaunch(bound(), on_end)  # type: ignore[arg-type]
+            return ThreadLaunch(bound, on_end)
+
+        return self._add(Application(f"the application {name}", launch, stop, self))
+
+    def run_command(
+        self, command: Sequence[object], variables: Mapping[str, object], directory: str | None, bootstrap_servers: str
+    ) -> Application:
+        def text(word: object) -> str:
+            return (os.fsdecode(word) if isinstance(word, bytes | os.PathLike) else str(word)).replace(
+                _PLACEHOLDER, bootstrap_servers
+            )
+
+        words = [text(word) for word in command]
+        environment = {"PYTHONUNBUFFERED": "1", **os.environ, **{name: text(each) for name, each in variables.items()}}
+
+        def launch(on_end: OnEnd) -> Launch:
+            try:
+                with fake_files.paused():
+                    return CommandLaunch(words, environment, directory, on_end)
+            except OSError as error:
+                raise ApplicationError(f"cannot run {words[0]}: {error}") from None
+
+        shown = shlex.join([os.path.basename(words[0]), *words[1:]]).partition("\n")[0][:_NAME_MAX]
+        return self._add(Application(f"the application `{shown}`", launch, None, self))
+
+    def _add(self, application: Application) -> Application:
+        self._applications.append(application)
+        return application
+
+    def note(self, text: str, *, is_cause: bool = False) -> None:
+        with contextlib.suppress(ClusterError):  # the cluster has stopped
+            self._control("note", text=text.encode(errors="replace").decode(), is_cause=is_cause)
+
+    def crashed(self, application: Application) -> None:
+        for wait in list(self._waits):
+            self._waits[wait] = application
+            wait.cancel()
+
+    def guard(self, wait: Callable[[], R]) -> R:
+        """Call `wait`, and return its result. If an application has crashed, or crashes meanwhile, raise its error."""
+        __tracebackhide__ = True
+        cancellation = Cancellation()
+        on_cancel(cancellation.cancel)
+        self._waits[cancellation] = None
+        try:
+            self.raise_crash()
+            try:
+                return cancellation.run(wait)
+            except ClusterError:
+                if (crashed := self._waits[cancellation]) is None:
+                    raise
+        finally:
+            self._waits.pop(cancellation)
+        crashed.raise_crash()
+        raise ApplicationError(f"the wait has ended because of a crash: {crashed!r}")  # another wait has the error
+
+    def raise_crash(self) -> None:
+        __tracebackhide__ = True
+        for application in list(self._applications):
+            application.raise_crash()
+
+    def close(self) -> None:
+        """Stop all applications, latest first. Raises an error of one of them."""
+        __tracebackhide__ = True
+        applications, self._applications = self._applications, []
+        with contextlib.ExitStack() as stops:
+            for application in applications:
+                stops.callback(application.close)

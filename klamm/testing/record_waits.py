@@ -1,0 +1,50 @@
+"""Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from klamm.control.arguments import CONVERTERS, duration_ms
+from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
+from klamm.control.records import shortage
+from klamm.system import real_time
+from klamm.testing.threads import on_cancel
+
+_POLL_S: Final = 0.02
+
+
+def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], default_timeout_s: float) -> list[Any]:
+    """Run the `records` control with a function as `where`. `control` runs a control by its name."""
+    __tracebackhide__ = True
+    reading = dict(arguments)
+    predicate, count, timeout = reading.pop("where"), reading.pop("count", None), reading.pop("timeout", None)
+    wanted: Any = 1 if count is None else CONVERTERS["int"]("count", count)
+    timeout_s = duration_ms("timeout", default_timeout_s if timeout is None else timeout) / 1000
+    deadline, cancelled = real_time.monotonic() + timeout_s, threading.Event()
+    on_cancel(cancelled.set)
+    verdicts: dict[tuple[int, int, int], bool] = {}
+    while True:
+        began, missing, records = real_time.monotonic(), "", []
+        try:
+            records = control("records", **reading, timeout=timeout_s)
+        except ControlError as error:
+            if error.status != NOT_FOUND or not wanted:  # the application may still create the topic
+                raise
+            missing = error.message
+        for record in records:
+            if record[1:4] not in verdicts:
+                verdicts[record[1:4]] = bool(predicate(record))
+        if len(matching := [record for record in records if verdicts[record[1:4]]]) >= wanted:
+            return matching
+        if (now := real_time.monotonic()) >= deadline:
+            break
+        # Reading a large topic again and again must leave the application time to run.
+        if cancelled.wait(min(max(_POLL_S, now - began), deadline - now)):
+            raise ClusterError("the control was cancelled")
+    topic = reading["topic"]
+    reason = missing or shortage(topic, len(matching), wanted, (len(records), records[-1] if records else None))
+    message = f"records timed out after {timeout_s:g} s: {reason}"
+    control("note", text=message, topic=topic)
+    raise ControlTimeoutError(TIMED_OUT, message, {"topic": topic, "records": len(matching)})
