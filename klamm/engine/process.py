@@ -21,6 +21,7 @@ from klamm.engine.cache import cache_dir, cache_lock
 from klamm.engine.installation import Installation, log4j_settings
 from klamm.engine.machine import Machine, Process
 from klamm.server.config.sources.properties import escape_for_java
+from klamm.system.process_tree import start_watchdog
 from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER, spawn_server
 
 START_TIMEOUT_S: Final = 90.0
@@ -222,11 +223,7 @@ class KafkaProcess(ServerProcess):
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
         process = self.machine.spawn(command, self.directory, log)
         if self.machine.is_local and os.name == "posix":
-            # A watchdog shell kills the JVM when its stdin closes, which also happens if this process is killed.
-            self._guard = subprocess.Popen(
-                ["/bin/sh", "-c", f"read -r line; kill -KILL {process.pid}"],
-                stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-            )  # fmt: skip
+            self._guard = start_watchdog(process.pid)
         return process
 
     def _ended(self) -> None:

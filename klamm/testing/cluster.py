@@ -413,14 +413,14 @@ class Cluster(Controls[Fault]):
 
     @overridable
     def kafka_python_config(self) -> dict[str, Any]:
-        """The arguments of a super user client of kafka-python, as in `KafkaProducer(**cluster.kafka_python_config)`."""
+        """The arguments of a kafka-python super user client, as in `KafkaProducer(**cluster.kafka_python_config)`."""
         from klamm.presets.python_clients import kafka_python
 
         return self._python_config(kafka_python)
 
     @overridable
     def aiokafka_config(self) -> dict[str, Any]:
-        """The arguments of a super user client of aiokafka, as in `AIOKafkaProducer(**cluster.aiokafka_config)`."""
+        """The arguments of an aiokafka super user client, as in `AIOKafkaProducer(**cluster.aiokafka_config)`."""
         from klamm.presets.python_clients import aiokafka
 
         return self._python_config(aiokafka)
@@ -613,8 +613,8 @@ class Cluster(Controls[Fault]):
 
         Args:
             application: A function, which runs on a thread; an async function, which runs as a task; or a command, as
-                a list of words or as a string. A command gets the cluster's address in `KAFKA_BOOTSTRAP_SERVERS`, and in
-                place of `{bootstrap_servers}` in its words and variables.
+                a list of words or as a string. A command gets the cluster's address in `KAFKA_BOOTSTRAP_SERVERS`, and
+                in place of `{bootstrap_servers}` in its words and variables.
             *arguments: The arguments of the function, or further words of the command.
             stop: A function that makes the application's function return. By default, a function is stopped with
                 KeyboardInterrupt, and an async function is cancelled.

@@ -1,0 +1,49 @@
+"""An outage of the whole cluster, and its end."""
+
+import pytest
+
+from klamm.testing import Cluster, ControlError
+from tests.control.members import member, producer_of
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"brokers": 3}, pytest.param({"brokers": 3, "process": True}, marks=pytest.mark.slow)]
+)
+def test_clients_continue_after_an_outage(options):
+    quick = {"reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 20}
+    with Cluster(topics=["t"], **options) as cluster, member(cluster, **quick) as reader:
+        cluster.produce("t", "before")
+        cluster.wait(group="g", lag=0)
+        assert cluster.outage()["nodes"] == list(cluster.nodes)
+        assert not any(node.is_running for node in cluster.nodes.values())
+        with pytest.raises(ControlError, match="no node is running"):
+            cluster.outage()
+        producer = producer_of(cluster, **quick)
+        producer.produce("t", b"during")
+        assert cluster.end_outage()["nodes"] == list(cluster.nodes)
+        assert cluster.records("t", timeout=0)[0].value == b"before"
+        assert producer.flush(30) == 0
+        cluster.wait(group="g", lag=0, timeout=30)
+        with pytest.raises(ControlError, match="all nodes are already running"):
+            cluster.end_outage()
+    assert reader.values == [b"before", b"during"]
+
+
+def test_nodes_start_one_by_one():
+    with Cluster(brokers=3, topics={"t": {"records": ["a"]}}) as cluster:
+        cluster.outage()
+        cluster.nodes[1].start()
+        assert not cluster.nodes[1].is_running
+        cluster.nodes[2].start()
+        assert [node.is_running for node in cluster.nodes.values()] == [True, True, False]
+        cluster.nodes[3].start()
+        assert [record.value for record in cluster.records("t")] == [b"a"]
+
+
+def test_a_node_that_waits_for_the_quorum_blocks_neither_end_outage_nor_stop():
+    with Cluster(brokers=3) as cluster:
+        cluster.outage()
+        cluster.nodes[1].start()
+        assert cluster.end_outage()["nodes"] == [1, 2, 3]
+        cluster.outage()
+        cluster.nodes[2].start()
