@@ -180,7 +180,9 @@ class ClusterClient:
             reason = "the request has a string that is not valid Unicode" if is_bad_unicode else str(error)
             raise KafkaError(errors.INVALID_REQUEST, reason) from None
         yield
-        context = RequestContext(api.key, version, self._client_id, "", "", connection_id=-1)
+        # A lookup lists only the brokers that have the request's listener.
+        listener = broker.config.listeners.inter_broker if api.key in (apis.METADATA, apis.FIND_COORDINATOR) else ""
+        context = RequestContext(api.key, version, self._client_id, "", listener, connection_id=-1)
         policies = NO_POLICIES
         if self._user is not None:
             context = context_of(self._user, self._client_id, api.key, version)
