@@ -304,12 +304,15 @@ class _Watcher:
         self._check([fault for fault in self._faults if fault.cluster is cluster])
 
     def _report(self, cluster: Cluster) -> str:
-        with contextlib.suppress(testing.ClusterError):
+        try:
             # The full report takes some milliseconds, which is too much for each test that passes.
             timeout_s = 0 if self.is_tearing_down else _REPORT_S
             text = cluster.control("report", since=self._running[cluster], timeout=timeout_s)["text"]
             return text and f"cluster {cluster.bootstrap_servers}\n{text}"
-        return ""
+        except testing.ClusterError:  # the cluster has stopped or hangs
+            return ""
+        except Exception as error:  # raising it in a hook would end the whole run
+            return f"klamm cannot build its report: {error!r}"
 
     def _check(self, faults: list[Fault]) -> None:
         for fault in faults:

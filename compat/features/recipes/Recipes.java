@@ -63,7 +63,7 @@ public final class Recipes {
     private void run(String recipe) throws Exception {
         switch (recipe) {
             case "lost_response" -> lostResponse();
-            case "death_in_a_batch" -> deathInABatch();
+            case "death_at_a_record" -> deathInABatch();
             case "failed_commit" -> failedCommit();
             case "moved_leader" -> movedLeader();
             case "retention" -> retention();

@@ -23,8 +23,8 @@ SOURCES = {
 }
 BUGS = {
     "lost_response": (r"(idempotence\W+)True", r"\1False"),
-    "death_in_a_batch": (r"(def bill\(.*\n.*\n)(.*\n.*\n)(.*commit.*\n)", r"\1\3\2"),
-    "failed_commit": (r"if record.value\S* not in charges", "if True"),
+    "death_at_a_record": (r"( +charge\(order.value.*\n)(.*\n.*commit.*\n)", r"\2\1"),
+    "failed_commit": ("if order not in charges", "if True"),
     "moved_leader": (r'(acks\W+)"all"', r"\g<1>0"),
     "retention": ('"earliest"', '"latest"'),
     "transaction_timeout": (r"range\(3\)", "range(1)"),
@@ -33,12 +33,16 @@ BUGS = {
 """A pattern in the source of the application in Python, and its replacement."""
 SYMPTOMS = {
     "lost_response": r"\[tea, tea\]",
-    "death_in_a_batch": r"got \[tea\]",
+    "death_at_a_record": r"got 0|got \[tea\]",
     "failed_commit": r"\[tea, tea\]",
     "moved_leader": "has 1 of 2 committed records",
-    "retention": r"\[tea, rice\]|has a lag of 2",
+    "retention": r"\[tea, rice\]|has a lag of [12]",
     "transaction_timeout": r"got \[\]",
     "poison_record": r"got \[\]",
+}
+JAVA_CLUSTERS = {
+    **{name: {"topics": ["orders", "dead-orders", "ledger"]} for name in BUGS},
+    "moved_leader": {"brokers": 3, "topics": ["orders"]},
 }
 CLIENTS = [*SOURCES, pytest.param("java", marks=pytest.mark.needs("java", "javac", "mvn"))]
 
@@ -47,8 +51,8 @@ def recipes_in(source):
     """Its tests by name. Their comparisons fail with the same words as in Java."""
 
     def check(actual, expected):
-        shown = ", ".join(each.decode() if isinstance(each, bytes) else each for each in actual)
-        assert actual == expected, f"got [{shown}]"
+        shown = f"[{b', '.join(actual).decode()}]" if isinstance(actual, list) else actual
+        assert actual == expected, f"got {shown}"
 
     scope = {"check": check}
     exec(re.sub(r"assert (.*) == (.*)", r"check(\1, \2)", source), scope)
@@ -86,7 +90,8 @@ def run(client, recipe, *, has_bug):
         source, count = re.subn(*BUGS[recipe], source)
         assert count == 1
     test = recipes_in(source)[recipe]
-    with Cluster(**test.pytestmark[0].kwargs, control=is_java) as cluster:
+    arguments = test.pytestmark[0].kwargs if hasattr(test, "pytestmark") else {}
+    with Cluster(**JAVA_CLUSTERS[recipe] if is_java else arguments, control=is_java) as cluster:
         if is_java:
             print(recipe, cluster.bootstrap_servers, cluster.control_url, has_bug, file=client.stdin, flush=True)
             while not (line := client.stdout.readline()).startswith("outcome: "):  # Kafka's client logs here, too

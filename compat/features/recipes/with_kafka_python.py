@@ -1,187 +1,95 @@
 """The recipes of docs/guides/recipes.md with kafka-python. `test_recipes.py` runs them, also with their bugs."""
 
 import json
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
-from threading import Event
+from contextlib import closing, suppress
 
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
 
-def send(cluster, topic, *values):
-    with closing(KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)) as producer:
-        for value in values:
-            producer.send(topic, value, partition=0)
-        producer.flush()
-
-
-def values(cluster, topic):
-    return [record.value for record in cluster.records(topic)]
-
-
-def billing_consumer(servers, **more):
+def bill(config, charge):
     own = {"group_id": "billing", "enable_auto_commit": False, "auto_offset_reset": "earliest"}
-    return KafkaConsumer("orders", bootstrap_servers=servers, **own, **more)
+    with closing(KafkaConsumer("orders", **config, **own)) as consumer:
+        while True:
+            for (order,) in consumer.poll(timeout_ms=50, max_records=1).values():
+                charge(order.value)
+                with suppress(KafkaError):  # the order will come again
+                    consumer.commit()
 
 
-def next_batch(consumer):
-    return [record for records in consumer.poll(timeout_ms=50).values() for record in records]
-
-
-@contextmanager
-def running(servers, step, *arguments):
-    """Call `step(consumer, *arguments)` again and again on a thread, as the application's main loop does."""
-
-    def loop():
-        with closing(billing_consumer(servers)) as consumer:
-            while not stopped.is_set():
-                step(consumer, *arguments)
-
-    stopped = Event()
-    with ThreadPoolExecutor() as pool:
-        result = pool.submit(loop)
-        try:
-            yield
-        finally:
-            stopped.set()
-    result.result()
-
-
-def place_order(servers, order):
-    with closing(KafkaProducer(bootstrap_servers=servers, enable_idempotence=True)) as producer:
-        producer.send("orders", order).get()
-
-
-@pytest.mark.klamm(topics=["orders"])
 def test_lost_response(klamm_cluster):
-    with klamm_cluster.fault("lose_response", api="Produce", topic="orders"):
-        place_order(klamm_cluster.bootstrap_servers, b"tea")
-    assert values(klamm_cluster, "orders") == [b"tea"]
+    klamm_cluster.fault("lose_response", api="Produce")
+    with closing(KafkaProducer(**klamm_cluster.kafka_python_config, enable_idempotence=True)) as producer:
+        producer.send("orders", b"tea").get()
+    assert [record.value for record in klamm_cluster.records("orders")] == [b"tea"]
 
 
-def bill(consumer, charge):
-    if batch := next_batch(consumer):
-        for record in batch:
-            charge(record.value)
-        consumer.commit()
+def test_death_at_a_record(klamm_cluster):
+    klamm_cluster.produce("orders", "tea")
+    with pytest.raises(ZeroDivisionError):
+        klamm_cluster.run(bill, klamm_cluster.kafka_python_config, lambda order: 1 / 0).wait()
+    assert klamm_cluster.offsets("billing")["lag"] == 1
 
 
-@pytest.mark.klamm(topics=["orders"])
-def test_death_in_a_batch(klamm_cluster):
-    charged = set()
-
-    def charge_and_die(order):
-        if order == b"milk":
-            raise SystemExit
-        charged.add(order)
-
-    send(klamm_cluster, "orders", b"tea", b"milk", b"rice")
-    with closing(billing_consumer(klamm_cluster.bootstrap_servers, client_id="first")) as first:
-        with suppress(SystemExit):
-            while True:
-                bill(first, charge_and_die)
-        with klamm_cluster.fault("hold", client_id="first", side="request", times=0, optional=True):
-            klamm_cluster.expel("billing")
-            with running(klamm_cluster.bootstrap_servers, bill, charged.add):
-                klamm_cluster.wait(group="billing", lag=0)
-    assert charged == {b"tea", b"milk", b"rice"}
-
-
-def bill_once(consumer, charges):
-    if batch := next_batch(consumer):
-        for record in batch:
-            if record.value not in charges:
-                charges.append(record.value)
-        with suppress(KafkaError):  # the batch will come again
-            consumer.commit()
-
-
-@pytest.mark.klamm(topics=["orders"])
+@pytest.mark.klamm(topics={"orders": {"records": ["tea"]}})
 def test_failed_commit(klamm_cluster):
     charges = []
-    with running(klamm_cluster.bootstrap_servers, bill_once, charges):
-        with klamm_cluster.fault("hold", api="OffsetCommit", side="request") as commit:
-            send(klamm_cluster, "orders", b"tea")
-            klamm_cluster.wait(fault=commit)
-            klamm_cluster.expel("billing")
+
+    def charge(order):
+        if order not in charges:
+            charges.append(order)
+
+    klamm_cluster.fault("run", api="OffsetCommit", control="expel billing")
+    with klamm_cluster.run(bill, klamm_cluster.kafka_python_config, charge):
         klamm_cluster.wait(group="billing", lag=0)
     assert charges == [b"tea"]
 
 
-def order_producer(servers):
-    return KafkaProducer(bootstrap_servers=servers, acks="all")
-
-
 @pytest.mark.klamm(brokers=3, topics=["orders"])
 def test_moved_leader(klamm_cluster):
-    with closing(order_producer(klamm_cluster.bootstrap_servers)) as producer:
-        producer.send("orders", b"tea").get()
-        klamm_cluster.wait(topic="orders", records=1)
-        klamm_cluster.move("orders")
-        producer.send("orders", b"milk").get()
-        klamm_cluster.wait(topic="orders", records=2, timeout=3)
-    assert values(klamm_cluster, "orders") == [b"tea", b"milk"]
+    with closing(KafkaProducer(**klamm_cluster.kafka_python_config, acks="all")) as producer:
+        for count in (1, 2):
+            producer.send("orders", b"tea")
+            klamm_cluster.records("orders", count=count, timeout=3)
+            klamm_cluster.move("orders")
 
 
-@pytest.mark.klamm(topics=["orders"])
+@pytest.mark.klamm(topics={"orders": {"records": ["too old"]}})
 def test_retention(klamm_cluster):
-    charges = []
-
-    def run_with(order):
-        with running(klamm_cluster.bootstrap_servers, bill, charges.append):
-            klamm_cluster.wait(group="billing", members=1)
-            send(klamm_cluster, "orders", order)
-            klamm_cluster.wait(group="billing", lag=0)
-
-    run_with(b"tea")
-    send(klamm_cluster, "orders", b"too old")
     klamm_cluster.advance("8d")
-    send(klamm_cluster, "orders", b"milk")
-    run_with(b"rice")
-    assert charges == [b"tea", b"milk", b"rice"]
+    klamm_cluster.seek("billing", "orders", to=0)
+    klamm_cluster.produce("orders", "milk")
+    with klamm_cluster.run(bill, klamm_cluster.kafka_python_config, print):
+        klamm_cluster.wait(group="billing", lag=0, timeout=5)
 
 
-def transfer(servers, approve):
+def transfer(config, approve):
     for _ in range(3):
-        producer = KafkaProducer(bootstrap_servers=servers, transactional_id="transfers")
-        with suppress(KafkaError), closing(producer):
+        with suppress(KafkaError), closing(KafkaProducer(**config, transactional_id="transfers")) as producer:
             producer.init_transactions()
             producer.begin_transaction()
             producer.send("ledger", b"debit").get()
             approve()
-            producer.send("ledger", b"credit").get()
-            producer.commit_transaction()
-            return
+            return producer.commit_transaction()
 
 
-@pytest.mark.klamm(topics=["ledger"])
 def test_transaction_timeout(klamm_cluster):
     durations = iter(["2m", "1s"])
-    transfer(klamm_cluster.bootstrap_servers, approve=lambda: klamm_cluster.advance(next(durations)))
-    assert values(klamm_cluster, "ledger") == [b"debit", b"credit"]
+    transfer(klamm_cluster.kafka_python_config, approve=lambda: klamm_cluster.advance(next(durations)))
+    assert [record.value for record in klamm_cluster.records("ledger")] == [b"debit"]
 
 
-def bill_or_set_aside(consumer, producer, charge):
-    if batch := next_batch(consumer):
-        for record in batch:
-            try:
-                charge(json.loads(record.value))
-            except ValueError:
-                producer.send("dead-orders", record.value).get()
-        consumer.commit()
-
-
-@pytest.mark.klamm(topics=["orders", "dead-orders"])
+@pytest.mark.klamm(topics={"orders": {"records": ["{oops", "1"]}, "dead-orders": 1})
 def test_poison_record(klamm_cluster):
-    charges = []
-    send(klamm_cluster, "orders", b'"tea"', b"{oops", b'"milk"')
-    with (
-        closing(KafkaProducer(bootstrap_servers=klamm_cluster.bootstrap_servers)) as producer,
-        klamm_cluster.fault("error", api="Produce", topic="dead-orders", error="NOT_ENOUGH_REPLICAS"),
-        running(klamm_cluster.bootstrap_servers, bill_or_set_aside, producer, charges.append),
-    ):
+    def charge(order):
+        try:
+            json.loads(order)
+        except ValueError:
+            with closing(KafkaProducer(**klamm_cluster.kafka_python_config)) as producer:
+                producer.send("dead-orders", order).get()
+
+    klamm_cluster.fault("error", api="Produce", error="NOT_ENOUGH_REPLICAS")
+    with klamm_cluster.run(bill, klamm_cluster.kafka_python_config, charge):
         klamm_cluster.wait(group="billing", lag=0)
-        assert values(klamm_cluster, "dead-orders") == [b"{oops"]
-    assert charges == ["tea", "milk"]
+    assert [record.value for record in klamm_cluster.records("dead-orders")] == [b"{oops"]
