@@ -1,0 +1,182 @@
+"""Typical mistakes of a test author, each with the cause that the report must name, and no other."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+from aiokafka import AIOKafkaConsumer
+from confluent_kafka import Consumer, Producer
+
+from compat.harness.waiting import wait_until
+from klamm.testing import Cluster
+
+SOON = {"timeout": 0.1}
+
+
+def bill(config, topic="orders", *, commits=True, **settings):
+    """The application: it writes an invoice for each order."""
+    own = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": 0}
+    with closing(Consumer(config | own | settings)) as consumer, Producer(config) as producer:
+        consumer.subscribe([topic])
+        while True:
+            if (order := consumer.poll(0.01)) and not order.error():
+                producer.produce("invoices", order.value().upper())
+                producer.flush()
+                if commits:
+                    consumer.commit(asynchronous=False)
+
+
+def application(cluster, *arguments, commits=True, **settings):
+    return cluster.run(lambda: bill(cluster.client_config, *arguments, commits=commits, **settings))
+
+
+def until_request(cluster, api, **filters):
+    wait_until(lambda: [each for each in cluster.requests(api, **filters) if each["response"]])
+
+
+def producer_with_a_mistyped_topic(cluster):
+    with Producer(cluster.client_config) as producer:
+        producer.produce("order", "tea")
+    cluster.records("orders", count=1, **SOON)
+
+
+def consumer_with_a_mistyped_topic(cluster):
+    cluster.produce("orders", "tea")
+    application(cluster, "ordrs")
+    until_request(cluster, "Metadata", topic="ordrs")
+    cluster.records("invoices", count=1, **SOON)
+
+
+def mistyped_group(cluster):
+    cluster.produce("orders", "tea")
+    application(cluster)
+    cluster.wait(group="billing", lag=0)
+    cluster.wait(group="biling", lag=0, **SOON)
+
+
+def consumer_at_latest(cluster):
+    cluster.produce("orders", "tea")
+    application(cluster, **{"auto.offset.reset": "latest", "fetch.wait.max.ms": 10})
+    until_request(cluster, "Fetch")
+    cluster.records("invoices", count=1, **SOON)
+
+
+def transaction_without_commit(cluster):
+    producer = Producer(cluster.client_config | {"transactional.id": "checkout", "log_level": 0})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("orders", "tea")
+    producer.flush()
+    cluster.records("orders", count=1, **SOON)
+
+
+def blocking_wait_in_an_async_test(cluster):
+    async def consume():
+        async with AIOKafkaConsumer("orders", **cluster.aiokafka_config, group_id="billing") as consumer:
+            await consumer.getone()
+
+    async def test():
+        async with cluster.run(consume):
+            cluster.wait(group="billing", **SOON)
+
+    asyncio.run(test())
+
+
+def producer_without_flush(cluster):
+    producer = Producer(cluster.client_config | {"linger.ms": 100_000, "log_level": 0})
+    producer.produce("orders", "tea")
+    until_request(cluster, "Metadata")
+    cluster.records("orders", count=1, **SOON)
+
+
+def another_address(cluster):
+    with Cluster() as other:
+        cluster.produce("orders", "tea")
+        with application(other):
+            cluster.records("invoices", count=1, **SOON)
+
+
+def consumer_without_commit(cluster):
+    cluster.produce("orders", "tea")
+    application(cluster, commits=False)
+    cluster.records("invoices", count=1)
+    cluster.wait(group="billing", lag=0, **SOON)
+
+
+def ignored_delivery_error(cluster):
+    cluster.create_topic("small", config={"max.message.bytes": 100})
+    with Producer(cluster.client_config) as producer:
+        producer.produce("small", "tea" * 100)
+    cluster.records("small", count=1, **SOON)
+
+
+def two_consumers_in_one_group(cluster):
+    for name in ("billing", "shipping"):
+        application(cluster, **{"client.id": name, "group.protocol": "consumer"})
+    cluster.wait(group="billing", members=2)
+    cluster.produce("orders", "tea")
+    cluster.records("invoices", count=1)
+    cluster.records("invoices", count=2, **SOON)
+
+
+def forgotten_hold(cluster):
+    rule = cluster.fault("hold", api="OffsetCommit", side="request")
+    cluster.produce("orders", "tea")
+    application(cluster)
+    cluster.wait(fault=rule)
+    cluster.wait(group="billing", lag=0, **SOON)
+
+
+def application_that_crashes(cluster):
+    cluster.produce("orders", None, key="alice")
+    application(cluster)
+    cluster.records("invoices", count=1)
+
+
+MISTAKES = {
+    producer_with_a_mistyped_topic: "Topic order was created automatically, and has 1 record. The similar topic orders",
+    consumer_with_a_mistyped_topic: "Client rdkafka has asked for topic ordrs, which does not exist. It may be a typo",
+    mistyped_group: "The test has asked for group biling, which does not exist. Consumers use the id billing.",
+    consumer_at_latest: "Consumer rdkafka has started at the end of orders-0",
+    transaction_without_commit: "The transaction of checkout is still open in orders-0",
+    blocking_wait_in_an_async_test: "The blocking call cluster.wait(...) in an async test",
+    producer_without_flush: "No client has sent a record to any topic.",
+    another_address: "No client has sent a request to this cluster.",
+    consumer_without_commit: "The members of group billing have not sent a commit",
+    ignored_delivery_error: "The last Produce request for topic small, from client rdkafka, failed with MESSAGE_TOO_LARGE",
+    two_consumers_in_one_group: "Group billing has 2 members, and ",
+    forgotten_hold: "Fault 1 (do=hold api=OffsetCommit side=request) holds a request",
+    application_that_crashes: "has crashed: AttributeError",
+}
+
+
+def report_of(mistake):
+    with Cluster(topics=["orders", "invoices"]) as cluster:
+        with pytest.raises((TimeoutError, AttributeError)):
+            mistake(cluster)
+        report = cluster.report()
+        cluster.clear()
+    return report
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_the_report_names_the_cause(mistake):
+    report = report_of(mistake)
+    assert [MISTAKES[mistake] in cause for cause in report["causes"]] == [True], report["text"]
+    assert "MEMBER_ID_REQUIRED" not in report["text"]
+
+
+def test_a_healthy_test_has_no_cause():
+    with Cluster(topics=["orders"]) as cluster:
+        cluster.produce("orders", "tea")
+        for _ in range(2):  # the second consumer resumes at the end of the log
+            with application(cluster, **{"fetch.wait.max.ms": 10, "enable.partition.eof": True}):
+                cluster.wait(group="billing", members=1)
+                cluster.wait(group="billing", lag=0)
+        report = cluster.report()
+    assert (report["causes"], report["errors"]) == ([], []), report["text"]
+    assert report["topics"] == [
+        {"topic": "invoices", "partitions": 1, "records": 1, "is_automatic": True},
+        {"topic": "orders", "partitions": 1, "records": 1, "is_automatic": False},
+    ]
+    assert "billing: Empty, 0 members, lag 0; orders-0 at offset 1, ends at 1" in report["text"]
