@@ -21,6 +21,7 @@ from klamm.control.errors import NotYet
 from klamm.control.member_tracker import MemberKey
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
 from klamm.control.replicas import LeaderPosition, PartitionKey, await_followers, positions
+from klamm.control.timeline import note
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark
@@ -53,7 +54,7 @@ class ClusterAges:
     ages = LogAges()
 
 
-async def advance(call: ControlCall, *, by: int) -> results.Advanced:
+async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advanced | results.AdvanceDetails:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
@@ -76,7 +77,7 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     except TimeoutError:
         call.waits_for(f"{call.missing and call.missing.reason}; it has added {added_ms} of {by} ms")
         raise
-    return {
+    result: results.Advanced = {
         "expired_members": sum(not is_alive and key not in members_after for key, is_alive in members.items()),
         "kept_members": sum(key in members_after for key in members),
         "aborted_transactions": len(aborted),
@@ -85,8 +86,11 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
             for key, log in logs.items()
             if key in logs_after and log.topic not in INTERNAL_TOPICS
         ),
-        "expired_offsets": len(offsets),
     }
+    if offsets:
+        count = f"{len(offsets)} committed offset{'s' * (len(offsets) != 1)}"
+        await note(call, text=f"advance has made {count} expire", is_cause=False, topic=None)
+    return results.AdvanceDetails(**result, expired_offsets=len(offsets)) if details else result
 
 
 async def _forget_ages(call: ControlCall) -> None:

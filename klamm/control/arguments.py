@@ -6,38 +6,24 @@ Numbers, booleans, comma-separated lists and JSON may come as strings, as from a
 from __future__ import annotations
 
 import inspect
-import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import partial
 from typing import Any, Final, get_args
 
 from klamm.control.declarations import KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.system.durations import DURATIONS, parse_duration_ms
 
-_UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
-_PART: Final = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS_MS)}) *"
-_DURATION_MAX_MS: Final = 36_500 * _UNITS_MS["d"]
 _INT_MAX: Final = (1 << 63) - 1
 
 
 def duration_ms(name: str, value: object) -> int:
     """Convert seconds, a timedelta, or a string such as "90s" or "1h30m" to milliseconds. Raises ControlError."""
-    total_ms = math.nan
-    if isinstance(value, timedelta):
-        total_ms = value / timedelta(milliseconds=1)
-    elif isinstance(value, int | float) and not isinstance(value, bool):
-        total_ms = value * 1000
-    elif isinstance(value, str):
-        text = value.strip().lower()
-        text += "s" if re.fullmatch(r"[\d.]+", text) else ""
-        if re.fullmatch(f"(?:{_PART})+", text, re.ASCII):
-            total_ms = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text))
-    if not 0 <= total_ms <= _DURATION_MAX_MS:
-        expected = f"seconds, or a duration such as 90s or 8d ({', '.join(_UNITS_MS)}), from 0 to 100 years"
-        raise _refused(name, expected, value)
-    return round(total_ms)
+    if (total_ms := parse_duration_ms(value)) is None:
+        raise _refused(name, f"seconds, or {DURATIONS}", value)
+    return total_ms
 
 
 def checked_arguments(

@@ -552,7 +552,7 @@ class Controls(ABC, Generic[FaultHandle]):
         Args:
             do: The failure to inject.
             times: How often to apply the rule; 0 means no limit. The default is once, but no limit for a rule with
-                `nth` and for "count".
+                `nth` or `follower`, and for "count".
             **keys: The requests to match, such as `api` and `topic`, and the failure's details, such as `error`.
 
         Example:
@@ -713,14 +713,25 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
+    @overload
+    def advance(
+        self, by: Duration, *, details: Literal[True], timeout: Duration | None = None
+    ) -> results.AdvanceDetails: ...
+
+    @overload
+    def advance(self, by: Duration, *, details: bool = False, timeout: Duration | None = None) -> results.Advanced: ...
+
     @control("advance", "by", is_exclusive=True, is_cancellable=False, deletes=True)
-    def advance(self, by: Duration, *, timeout: Duration | None = None) -> results.Advanced:
+    def advance(
+        self, by: Duration, *, details: bool = False, timeout: Duration | None = None
+    ) -> results.Advanced | results.AdvanceDetails:
         """Make all existing state older, so that sessions, transactions, offsets and records expire.
 
         No clock moves. Members that are alive stay in their groups.
 
         Args:
             by: The time to add to the age of everything that exists.
+            details: Also count the committed offsets that have expired.
 
         Example:
             ```python

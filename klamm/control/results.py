@@ -324,6 +324,11 @@ class Advanced(TypedDict):
     kept_members: int
     aborted_transactions: int
     deleted_records: int
+
+
+class AdvanceDetails(Advanced):
+    """The result of `advance` with `details`, which also counts the committed offsets that have expired."""
+
     expired_offsets: int
 
 

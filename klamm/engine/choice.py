@@ -85,4 +85,10 @@ def not_offered(spec: ClusterSpec) -> str:
         return "control is not offered with Kafka and secure or ACLs: the port cannot check Kafka's users"
     if spec.faults and spec.secure is not None and {TLS, CLIENT_TLS} & {*parse_kinds(spec.secure)}:
         return NO_FAULTS_IN_TLS
+    if spec.faults:
+        from klamm.faults.rules import broker_rules
+
+        for rule in broker_rules(spec.faults):
+            if rule.followers is not None or rule.registry is not None:
+                return f"the fault rule {rule.name} is not offered with Kafka: it selects followers or the registry"
     return ""

@@ -181,7 +181,11 @@ def _restore(baseline: _Baseline, keep: Collection[KeptKind]) -> Operation[None]
     for name, mechanism in current.users - wanted.users:
         yield from users.delete_password(name, mechanism)
     for hmac in current.tokens - wanted.tokens:
-        yield from users.expire_token(hmac, -1)
+        try:
+            yield from users.expire_token(hmac, -1)
+        except KafkaError as error:
+            if error.code != errors.DELEGATION_TOKEN_OWNER_MISMATCH:  # Kafka refuses even a super user
+                raise
     if baseline.has_users and "users" not in keep:
         yield from _create_users()
 

@@ -31,7 +31,6 @@ NOTHING = {
     "kept_members": 0,
     "aborted_transactions": 0,
     "deleted_records": 0,
-    "expired_offsets": 0,
 }
 
 
@@ -127,7 +126,8 @@ def test_log_append_time_and_the_check_of_timestamps_stay_in_real_time(cluster, 
 def test_the_result_counts_expired_offsets(cluster, world):
     world.create_topic()
     world.commit()
-    assert [cluster.advance(by)["expired_offsets"] for by in ("1m", "8d", "8d")] == [0, 1, 0]
+    assert [cluster.advance(by, details=True)["expired_offsets"] for by in ("1m", "8d", "8d")] == [0, 1, 0]
+    assert cluster.report()["text"].count("advance has made 1 committed offset expire") == 1
 
 
 @pytest.mark.parametrize("side", ["request", "response"])

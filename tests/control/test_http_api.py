@@ -38,6 +38,28 @@ def test_it_is_off_by_default():
         _ = plain.control_url
 
 
+def test_records_keep_their_digits_over_http_and_in_a_shell(capsys):
+    seed = {"schemas": [{"subject": "typed-value", "schema": {"type": "array", "items": "double"}}]}
+    with Cluster(control=True, registry=True, seed=seed) as cluster:
+
+        def run(*words):
+            assert main(["control", "--url", cluster.control_url, *words]) == 0
+            return capsys.readouterr().out
+
+        body = b'{"topic": "a", "values": [{"price": 1.10}, {"base64": "/w=="}, null], "headers": {"h": "1"}}'
+        assert post(cluster.control_url, "/control/produce", body)[0] == 200
+        run("produce", "a", "key=7", 'value={"b": 2.50}', "headers=h=1", "timestamp=2026-01-01")
+        assert [(each.key, each.value, each.headers) for each in cluster.records("a")] == [
+            (key, value, (("h", b"1"),))
+            for key, value in [(None, b'{"price":1.10}'), (None, b"\xff"), (None, None), (b"7", b'{"b": 2.50}')]
+        ]
+        assert '"key": "7", "value": {"b": 2.50}' in run("records", "a", "decode=json", 'where={"key": "7"}')
+        run("produce", "typed", "value=[0.5]", "value_schema=latest")
+        assert cluster.records("typed", decode=True)[0].value == [0.5]
+        assert json.loads(run("seek", "g", "topic=a", "to=1"))["lag"] == 3
+        assert json.loads(run("requests", "Produce")) == {"dropped": 0, "requests": []}
+
+
 def test_results_and_what_a_wait_saw(cluster):
     url = cluster.control_url
     assert url.startswith("http://127.0.0.1:")

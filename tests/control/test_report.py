@@ -9,6 +9,7 @@ import pytest
 from klamm.control.node_context import NodeContext
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.network.dispatch import Dispatcher
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
@@ -61,6 +62,38 @@ def test_forwarded_requests_faults_events_and_stopped_nodes():
         assert [cluster.report()[kind] for kind in ("errors", "events", "faults")] == [[], [], []]
         cluster.nodes[2].kill()
         assert cluster.report()["text"].endswith("nodes that are not running: 2")
+
+
+@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_the_timeline_survives_a_kill_and_a_reset(process):
+    with Cluster(topics=["t"], process=process) as cluster:
+        cluster.fault("error", api="JoinGroup", error="COORDINATOR_LOAD_IN_PROGRESS")
+        with member(cluster):
+            cluster.wait(group="g")
+        cluster.nodes[1].kill()
+        assert cluster.report()["topics"] == []
+        cluster.nodes[1].start()
+        cluster.note("halfway")
+        (error,) = cluster.report()["errors"]  # this code is a normal step, unless a rule has injected it
+        assert (error["text"].endswith("COORDINATOR_LOAD_IN_PROGRESS"), error["count"]) == (True, 1)
+        cluster.reset()
+        report = cluster.report()
+    expected = [
+        "fault do=error", "fault 1 (do=error", "group g: join", "wait group=g", "group g: leave", "node id=1 do=kill",
+        "node id=1 do=start", "halfway", "reset",
+    ]  # fmt: skip
+    assert [each for row in report["timeline"] for each in expected if row["text"].startswith(each)] == expected
+    assert report["errors"] == report["events"] == []
+
+
+def test_a_report_changes_nothing_and_does_not_wait_for_an_offline_partition():
+    topics = {"t": {"partitions": 2, "replication_factor": 1}}
+    with Cluster(brokers=2, controllers=1, topics=topics) as cluster:
+        cluster.produce("t", records=[{"value": "a", "partition": index} for index in (0, 1)])
+        cluster.nodes[2].stop()
+        assert cluster.report()["topics"] == [{"topic": "t", "partitions": 2, "records": 1, "is_automatic": False}]
+        with WireClient(cluster.nodes[1].bootstrap_servers) as client:
+            assert [topic.name for topic in ask(client, MetadataRequest(topics=None), 12).topics] == ["t"]
 
 
 def warn(inside: NodeContext, text):

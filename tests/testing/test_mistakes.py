@@ -143,7 +143,7 @@ MISTAKES = {
     producer_without_flush: "No client has sent a record to any topic.",
     another_address: "No client has sent a request to this cluster.",
     consumer_without_commit: "The members of group billing have not sent a commit",
-    ignored_delivery_error: "The last Produce request for topic small, from client rdkafka, failed with MESSAGE_TOO_LARGE",
+    ignored_delivery_error: "for topic small, from client rdkafka, failed with MESSAGE_TOO_LARGE",
     two_consumers_in_one_group: "Group billing has 2 members, and ",
     forgotten_hold: "Fault 1 (do=hold api=OffsetCommit side=request) holds a request",
     application_that_crashes: "has crashed: AttributeError",

@@ -247,6 +247,60 @@ def test_what_a_test_leaves_on_a_shared_cluster(tmp_path: Path) -> None:
     assert "some of users, acls, quotas, settings; not topics" in done.stderr
 
 
+SESSION_ARGUMENTS = """
+@pytest.fixture(scope="session")
+def klamm_session_arguments():
+    return {"topics": {"orders": {"records": ["tea"]}}}
+"""
+FAILING = """
+import threading, unittest, pytest
+from klamm.testing import Cluster
+
+def test_arguments(klamm_session_cluster):
+    assert klamm_session_cluster.records("orders")[0].value == b"tea"
+
+def test_timeout(klamm_session_cluster):
+    klamm_session_cluster.wait(topic="order", timeout=0)
+
+def test_unobserved_crash(klamm_session_cluster):
+    application = klamm_session_cluster.run(lambda: 1 / 0)
+    while application.is_running: ...
+
+STOPPED = threading.Event()
+
+def test_leaves_an_application(klamm_session_cluster):
+    klamm_session_cluster.run(STOPPED.wait, stop=STOPPED.set)
+
+def test_it_was_stopped():
+    assert STOPPED.is_set()
+
+class TestCase(unittest.TestCase):
+    def setUp(self):
+        self.cluster = self.enterContext(Cluster())
+
+    def tearDown(self):
+        self.cluster.reset()
+
+    def test_reset_in_tear_down(self):
+        self.cluster.produce("invoices", "paid")
+        self.fail()
+"""
+
+
+def test_applications_tracebacks_and_resets(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(RECORDING + SESSION_ARGUMENTS)
+    (tmp_path / "test_it.py").write_text(FAILING)
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    outcomes = json.loads((tmp_path / "outcomes.json").read_text())
+    assert "3 failed, 3 passed" in done.stdout, done.stdout + done.stderr
+    failure, report = outcomes["test_timeout"]
+    assert [line for line in failure.splitlines() if ".py:" in line] == ["test_it.py:9: ControlTimeoutError"]
+    assert "It may be a typo for orders." in report
+    assert "ZeroDivisionError" in outcomes["test_unobserved_crash"][0]
+    assert "invoices: 1 record in 1 partition" in outcomes["test_reset_in_tear_down"][1]
+
+
 def test_async_with_needs_no_loop_of_asyncio() -> None:
     async def topics() -> list[str]:
         async with Cluster() as cluster:

@@ -57,6 +57,37 @@ def values(cluster, topic):
     return sorted(record.value for record in cluster.records(topic))
 
 
+def test_arranging_and_asserting(cluster):
+    cluster.produce("orders", records=[{"key": "tea", "value": {"cups": 1}}, {"value": None, "partition": 0}])
+    cluster.produce("orders", "aborted", partition=1, transaction="aborted")
+    pending = cluster.produce("orders", "late", partition=1, transaction="open")
+    with pytest.raises(TimeoutError):
+        cluster.records("orders", where={"value": "late"}, timeout=0)
+    assert "is still open in orders-1" in cluster.report()["causes"][0]
+    cluster.end_transaction(pending["transactional_id"])
+    assert cluster.records("orders", where={"key": "tea"}, decode="json")[0].value == {"cups": 1}
+    assert cluster.seek("billing", "orders", to="earliest")["lag"] == 3
+    cluster.add_partitions("orders", 4)
+    cluster.produce("orders", "new", partition=3)
+    cluster.delete_records("orders", 1)
+    assert cluster.offsets("billing")["lag"] == 3
+    with pytest.raises(ControlError, match="did you mean orders"):
+        cluster.produce("order", "a")
+    assert send(cluster.client_config, "prices", b"3") == []
+    assert [each["request"]["acks"] for each in cluster.requests("Produce", topic="prices")] == [-1]
+    cluster.delete_topic("prices")
+    report = cluster.report()
+    assert report["topics"] == [{"topic": "orders", "partitions": 4, "records": 3, "is_automatic": False}]
+    assert [(row["group"], row["lag"]) for row in report["groups"]] == [("billing", 3)]
+
+
+def test_an_outage(cluster):
+    cluster.outage()
+    cluster.end_outage(timeout=120)
+    assert values(cluster, "prices") == [b"2"]
+    assert "outage" in cluster.report()["text"]
+
+
 @contextmanager
 def consuming(cluster, group, **config):
     """A consumer of `orders` on a thread. Gives the values that it has read."""

@@ -71,7 +71,8 @@ def transfer(config, approve):
             producer.begin_transaction()
             producer.send("ledger", b"debit").get()
             approve()
-            return producer.commit_transaction()
+            producer.commit_transaction()
+            return
 
 
 def test_transaction_timeout(klamm_cluster):
