@@ -90,7 +90,7 @@ def describe(transactional_id: str) -> Operation[Transaction]:
 
 def list_ongoing() -> Operation[dict[str, int]]:
     """Return the producer ids of the transactions that have been neither committed nor aborted, by transactional id."""
-    producer_ids = {}
+    producer_ids: dict[str, int] = {}
     for broker in (yield Send(ANY_BROKER, MetadataRequest(topics=[]))).brokers:
         response = yield Send(broker.node_id, ListTransactionsRequest(state_filters=[ONGOING], producer_id_filters=[]))
         check(response)

@@ -35,7 +35,7 @@ class _Progress(NamedTuple):
 
     topic_id: bytes = b""
     positions: Mapping[TopicPartition, int] = {}
-    count: int = 0
+    total: int = 0
     last: Record | None = None
 
 
@@ -63,7 +63,7 @@ async def records(
         for index, of_partition in rows.items():
             matching.setdefault(index, []).extend(of_partition)
         if (total := sum(map(len, matching.values()))) < wanted:
-            reason = shortage(topic, total, wanted, None if where is None else (progress.count, progress.last))
+            reason = shortage(topic, total, wanted, None if where is None else (progress.total, progress.last))
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
