@@ -14,6 +14,7 @@ from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.failure_log import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
 from klamm.engine.reset import remember, reset
+from klamm.launch.control_setup import manage_request_log
 
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
@@ -74,6 +75,7 @@ class ControlledKafka(ControlledCluster):
         call = self.new_call(_BEGIN_S)
         await watch_consumers(call)
         await begin_report(call)
+        manage_request_log(self)
         await remember(call, has_users=self.has_users)
         self.began_ms = self.clock.time_ms()
 

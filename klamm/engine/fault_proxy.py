@@ -11,6 +11,7 @@ from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisse
 from klamm.control.failure_log import failure_row
 from klamm.control.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.control.rollback.commit_fence import rejection_of
+from klamm.engine.proxy_log import ProxyLog
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
 from klamm.kproto import apis
@@ -21,12 +22,14 @@ from klamm.proxy.proxy import Proxy
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.server.network.request_counts import is_node
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from klamm.faults.rules import Rule
     from klamm.kproto.request import TopicPartition
+    from klamm.kproto.schema import Message
     from klamm.proxy.addresses import Address
     from klamm.proxy.exchange import Exchange
     from klamm.proxy.link import Link
@@ -60,6 +63,8 @@ class FaultProxy:
             (DEFAULT_HOST, port), (DEFAULT_HOST, broker_port), network=network, clock=clock, watcher=self,
             faults=self._faults, names=names,
         )  # fmt: skip
+        self._log = ProxyLog(names, self._note_sent)
+        self.recorder, self.proxy.on_sent = self._log.recorder, self._log.on_sent
         self.failures: deque[ReportRow] = deque(maxlen=_KEPT)
         self.assigned_ms: dict[str, int] = {}
         """Group id -> the last time that a member received an assignment."""
@@ -117,6 +122,7 @@ class FaultProxy:
 
     def on_close(self, link: WatchedLink, closed_by: str) -> None:
         self._links.pop(link.id, None)
+        self._log.on_close(link.id)
         self._fetches.pop(link.id, None)
         self._software.pop(link.id, None)
         self.auto_created.pop(link.id, None)
@@ -126,6 +132,7 @@ class FaultProxy:
         pass
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
+        self._log.on_request(link.id, exchange)
         if exchange.api_key in (apis.FETCH, apis.SHARE_FETCH) and (request := exchange.decoded_request()) is not None:
             # Track fetch sessions even without rules, because a later rule needs the partitions of older sessions.
             whole = self._faults.rules.sessions.whole(link.id, request)
@@ -138,6 +145,8 @@ class FaultProxy:
             self._software[link.id] = getattr(exchange.decoded_request(), "client_software_name", "")
         elif exchange.api_key == apis.OFFSET_COMMIT and (request := exchange.decoded_request()) is not None:
             self._check_commit(link, exchange, request)
+        if exchange.rule is not None and (exchange.rule.side == rules.REQUEST or not exchange.has_response):
+            self._note_closing(exchange, exchange.rule)
         for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
             misses = near if rule.api_keys is None or exchange.api_key in rule.api_keys else others
             if not rule.matched and len(misses) < _MISSES_MAX:
@@ -149,6 +158,8 @@ class FaultProxy:
     def on_response(self, link: WatchedLink, exchange: Exchange, took_ms: float) -> None:
         if exchange.api is None:
             return
+        if exchange.rule is not None and exchange.rule.side == rules.RESPONSE:
+            self._note_closing(exchange, exchange.rule)
         with contextlib.suppress(ProtocolError):
             response = exchange.response()
             if exchange.api_key in NOTED_APIS:
@@ -178,9 +189,29 @@ class FaultProxy:
     def _note_failure(self, link: WatchedLink, exchange: Exchange, response: Any) -> None:
         if exchange.api_key == apis.FETCH:
             self._fetches.pop(link.id, None)
-        if exchange.own_response is None:
+        if exchange.rule is None or exchange.rule.do != rules.ERROR:  # otherwise `_note_sent` sees all errors
+            self._add_failure(exchange, response)
+
+    def _note_sent(self, exchange: Exchange, frame: memoryview) -> None:
+        """Record an injected error, which the proxy may have added only after `on_response`."""
+        if exchange.api is not None and exchange.rule is not None and exchange.rule.do == rules.ERROR:
+            with contextlib.suppress(ProtocolError):
+                if has_errors(response := exchange.decode_response(frame).message):
+                    self._add_failure(exchange, response)
+
+    def _note_closing(self, exchange: Exchange, rule: Rule) -> None:
+        """Record that a rule closes the connection, if it does. With acks=0, that is also how an error is reported."""
+        if exchange.has_response:
+            closes = rule.do in (rules.CLOSE, rules.CUT)
+        else:
+            closes = rule.do == rules.ERROR or (rule.do in (rules.CLOSE, rules.CUT) and rule.side == rules.REQUEST)
+        if closes and exchange.api is not None:
+            self._add_failure(exchange, ProtocolError(f"the fault rule {rule.name} applies"))
+
+    def _add_failure(self, exchange: Exchange, result: Message | Exception) -> None:
+        if not is_node(exchange.client_id):
             header = exchange.api_key, exchange.version, exchange.client_id, self._node_id
-            self.failures.append(failure_row(self._clock.time_ms(), *header, response, self._names))
+            self.failures.append(failure_row(self._clock.time_ms(), *header, result, self._names))
 
     def _note_member(self, link: WatchedLink, api_key: int, request: Any, response: Any) -> None:
         self._members[request.group_id, getattr(response, "member_id", None) or request.member_id] = link.id

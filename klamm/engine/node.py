@@ -101,6 +101,7 @@ class KafkaNode:
         self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False
         local, port = planned.local, planned.proxy_port
         self.fault_proxy = FaultProxy(local.node_id, port, planned.client_port, clock, names) if port else None
+        self.request_recorder = self.fault_proxy and self.fault_proxy.recorder
         address = f"{DEFAULT_HOST}:{port}" if port else local.address
         self.serving = NodeInfo(local.node_id, 0, address, local.roles, planned.cluster_id, {})
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()

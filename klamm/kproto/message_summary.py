@@ -42,6 +42,10 @@ class TopicNames:
     def __init__(self) -> None:
         self._names: dict[bytes, str] = {}
 
+    def known(self) -> dict[bytes, str]:
+        """Return a copy of the names, by topic id."""
+        return dict(self._names)
+
     def learn(self, message: Message) -> None:
         """Remember the topic names and ids in a response, for the topics that have both."""
         for topic in getattr(message, "topics", None) or ():

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.call import ControlledCluster, admit_clients
+from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
 from klamm.control.errors import ControlError
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
@@ -40,6 +40,7 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
     cluster.on_rules = partial(_await_rules, nodes)
     if has_controls:
         await start_observing(cluster)
+        manage_request_log(cluster)
     if plan.spec.faults:
         from klamm.control.faults import adopt
 
@@ -64,6 +65,25 @@ async def start_observing(cluster: ControlledCluster) -> None:
     await watch_consumers(call)
     await begin_report(call)
     await remember_metadata(call)
+
+
+def manage_request_log(cluster: ControlledCluster) -> None:
+    """Clear the request log at each reset, and save a broker's log before the broker's process exits.
+
+    The brokers record from their startup on. The callbacks import their code on first use, to keep startup short.
+    """
+
+    async def clear(call: ControlCall) -> None:
+        from klamm.control.requests.collecting import Collector
+
+        await cluster.singleton(Collector).clear(cluster)
+
+    async def save(node: ControlledNode) -> None:
+        from klamm.control.requests.collecting import Collector
+
+        await cluster.singleton(Collector).save(node)
+
+    cluster.on_reset["requests"], cluster.before_end["requests"] = clear, save
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:

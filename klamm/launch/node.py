@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.http_services import HttpService
+    from klamm.server.network.request_log import BrokerRecorder
     from klamm.server.node import Node
     from klamm.server.service import Service
 
@@ -107,6 +108,8 @@ class NodeInProcess:
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
         self._context: NodeContext | None = None
+        self.request_recorder: BrokerRecorder | None = None
+        """The broker's request log, if the plan asks for one. It is kept across restarts."""
 
     async def start(self) -> None:
         """Start the node, and wait until it serves. Raises one of `runner.START_ERRORS`."""
@@ -154,6 +157,11 @@ class NodeInProcess:
             format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
 
         def new_services(broker: Broker, network: Network) -> list[Service]:
+            if plan.logs_requests:
+                from klamm.server.network.request_log import BrokerRecorder
+
+                self.request_recorder = self.request_recorder or BrokerRecorder()
+                self.request_recorder.attach(broker)
             if plan.holds_clients:
                 from klamm.server.network.injected_fault import hold_clients
 

@@ -85,6 +85,8 @@ class NodePlan(NamedTuple):
     """Whether the broker pauses client requests until the controls have installed its fault rules."""
     holds_clients: bool = False
     """Whether the broker pauses client requests until the controls resume them, for example after seeding."""
+    logs_requests: bool = False
+    """Whether the broker records its clients' requests for the `requests` control."""
     has_scram_users: bool = False
     cluster_dir: str | None = None
 

@@ -70,6 +70,8 @@ class Runner:
             self._resources.push_async_callback(issuer.close)
             self.preset = self.preset._replace(token_url=issuer.url)
         self._resources.enter_context(self.plan.open_directory())
+        for node in self.nodes if self._has_controls else ():
+            node.plan = node.plan._replace(logs_requests=True)
         starts = [asyncio.ensure_future(node.start()) for node in self.nodes]
         try:
             while pending := [start for start in starts if not start.done()]:

@@ -23,8 +23,21 @@ def fetch_small(
 def serve_produce(shortcut: object, data: memoryview, size: int, out: list[RecordBytes], /) -> int:
     """Serve the first frames of `data[:size]`, and send their responses or add them to `out`, which is empty.
 
-    Returns the position of the first unserved frame, or -1 if nothing is left to serve, send or wake.
+    Returns the position of the first unserved frame, or -1 if nothing is left to serve, send or wake. The served
+    requests are recorded in `shortcut.log`, unless that is None.
     """
+
+def log_requests(log: object, frames: list[memoryview], /) -> None:
+    """Record the requests of a socket read, or pass them to `log.add_requests`."""
+
+def log_response(log: object, data: RecordBytes, /) -> None:
+    """Record a response, or pass it to `log.add_response`. `log.waiting` must not be empty."""
+
+def produce_outline(frame: memoryview, /) -> tuple[bytes, bytes] | None:
+    """Return the outline of a Produce request, or None to decline."""
+
+def batch_headers(records: RecordBytes, count_max: int, /) -> tuple[bytes, bytes]:
+    """Return an outline that keeps only the headers of the first batches."""
 
 def walk(
     data: RecordBytes,

@@ -131,6 +131,21 @@ void count_batch(const Append *append);
 int advance(PyObject *partition); /* advances the high watermark; returns whether requests may need waking */
 PyObject *native_append_own(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
+/* request_log.c */
+/* A frame without its records, while it is being built. server/network/frame_outline.py describes the format. */
+typedef struct {
+    const uint8_t *unread; /* the frame's first byte that is neither kept nor in a gap */
+    uint8_t *kept, *kept_end, *gaps, *gaps_end;
+} Outline;
+
+void leave_out(Outline *outline, const uint8_t *begin, int64_t size); /* keeps the bytes before `begin` */
+/* Logs the `count` Produce requests before `end` as one entry. `is_sent` means that the caller sends `responses`. */
+void log_produced(PyObject *log, Outline *outline, const uint8_t *end, int64_t count, const Reader *responses, int is_sent);
+PyObject *native_log_requests(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_log_response(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_produce_outline(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_batch_headers(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
 /* fetch.c and produce.c */
 PyObject *native_fetch_small(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_serve_produce(PyObject *module, PyObject *const *arguments, Py_ssize_t given);

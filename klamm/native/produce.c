@@ -12,12 +12,13 @@ enum { ZSTD = 4, ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13 };
 
 typedef struct {
     PyObject *shortcut;
-    int64_t version, now_ms, opened_bytes;
+    int64_t version, now_ms, opened_bytes, served;
     int is_flexible, has_policies, has_woken;
     Reader request;
     uint8_t *response; /* the write position; a response is never longer than its request */
     Append *appends;
     Py_ssize_t count;
+    Outline outline; /* the served requests, for the request log; all NULL if there is none */
 } Serving;
 
 /* -- the request -- */
@@ -203,6 +204,8 @@ static int serve_request(Serving *serving, int64_t correlation_id) {
         count_batch(&serving->appends[i]);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)
         serving->has_woken |= advance(serving->appends[i].partition);
+    for (Py_ssize_t i = 0; is_served && serving->outline.unread && i < serving->count; i++)
+        leave_out(&serving->outline, serving->appends[i].batch + RECORDS, serving->appends[i].size - RECORDS);
     while (serving->count)
         Py_DECREF(serving->appends[--serving->count].partition);
     return is_served && !PyErr_Occurred();
@@ -242,15 +245,18 @@ static void serve_frames(Serving *serving, Reader *frames) {
     }
     if (served && !PyErr_Occurred())
         SET_NUMBER(count, requests, NUMBER(count, requests) + served);
+    serving->served = served;
 }
 
-/* Mirrors `Stream.send_one`. Unsent bytes are left in `responses`. */
+/* Mirrors the conditions in `Stream.send_one`. */
+static int can_send_directly(PyObject *shortcut) {
+    return HAS_DESCRIPTORS && NUMBER(shortcut, fd) >= 0 && !number_of(PyObject_CallNoArgs(GET(shortcut, unsent_bytes)));
+}
+
+/* Leaves the unsent bytes in `responses`. */
 static void send_directly(PyObject *shortcut, Reader *responses) {
-    int fd = (int)NUMBER(shortcut, fd);
-    if (HAS_DESCRIPTORS && fd >= 0 && !number_of(PyObject_CallNoArgs(GET(shortcut, unsent_bytes)))) {
-        Py_ssize_t sent = write(fd, responses->at, (size_t)(responses->end - responses->at));
-        responses->at += sent > 0 ? sent : 0;
-    }
+    Py_ssize_t sent = write((int)NUMBER(shortcut, fd), responses->at, (size_t)(responses->end - responses->at));
+    responses->at += sent > 0 ? sent : 0;
 }
 
 PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
@@ -261,16 +267,26 @@ PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arg
     if (PyErr_Occurred() || PyObject_GetBuffer(arguments[1], &data, PyBUF_WRITABLE) < 0)
         return NULL;
     size_t appends_size = (size_t)size / RECORDS * sizeof(Append);
-    uint8_t *memory = size >= 0 && size <= data.len ? PyMem_Malloc(appends_size + (size_t)size) : NULL;
+    int is_logged = size > 4 && GET(arguments[0], log) != Py_None;
+    size_t gaps_size = (size_t)size / RECORDS * 8, outline_size = is_logged ? gaps_size + (size_t)size : 0;
+    uint8_t *memory = size >= 0 && size <= data.len ? PyMem_Malloc(appends_size + (size_t)size + outline_size) : NULL;
     if (!memory) {
         PyBuffer_Release(&data);
         return PyErr_Format(PyExc_MemoryError, "no room to serve %zd bytes", size);
     }
     Serving serving = {.shortcut = arguments[0], .appends = (void *)memory, .response = memory + appends_size};
     Reader frames = {data.buf, (uint8_t *)data.buf + size};
+    if (is_logged) {
+        uint8_t *gaps = serving.response + size, *kept = gaps + gaps_size;
+        serving.outline = (Outline){frames.at + 4, kept, kept, gaps, gaps}; /* without the first size prefix */
+    }
     serve_frames(&serving, &frames);
     Reader responses = {memory + appends_size, serving.response};
-    if (responses.at < responses.end && frames.at == frames.end && !PyErr_Occurred())
+    int is_sent = responses.at < responses.end && frames.at == frames.end && !PyErr_Occurred() &&
+                  can_send_directly(serving.shortcut);
+    if (is_logged && serving.served && !PyErr_Occurred())
+        log_produced(GET(serving.shortcut, log), &serving.outline, frames.at, serving.served, &responses, is_sent);
+    if (is_sent && !PyErr_Occurred())
         send_directly(serving.shortcut, &responses);
     if (responses.at < responses.end && !PyErr_Occurred()) {
         PyObject *rest = PyBytes_FromStringAndSize((const char *)responses.at, responses.end - responses.at);

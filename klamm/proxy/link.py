@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections import deque
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.kproto import apis
@@ -48,6 +48,7 @@ class LinkHost(Protocol):
     names: TopicNames
     scratch: memoryview
     spares: SpareBuffers
+    on_sent: Callable[[int, Chunks], None] | None
 
     def local_address(self, link: Link, address: Address) -> Address | None:
         """Return the proxy's address for a server address, or None until `open_port` has opened it."""
@@ -77,7 +78,7 @@ class Link:
         self._server = Side(host.scratch, host.spares, self._from_server, self._server_closed)
         self._client.on_connect = self._client_connected
         self._to_server = Lane(host.clock, self._server.write, self.close, self._requests_sent)
-        self._to_client = Lane(host.clock, self._client.write, self.close, lambda: self._server.resume(LANE))
+        self._to_client = Lane(host.clock, self._write_to_client, self.close, lambda: self._server.resume(LANE))
         self._client.peer, self._server.peer = self._server, self._client
         self._has_begun = False
         self._is_ended = False
@@ -190,6 +191,11 @@ class Link:
         self._to_server.flush()
         if not self._to_server.is_idle and self._to_server.held_bytes > LANE_BYTES_MAX:
             self._client.pause(LANE)
+
+    def _write_to_client(self, chunks: Chunks) -> None:
+        if self._host.on_sent is not None and self._client.is_open:
+            self._host.on_sent(self.id, chunks)
+        self._client.write(chunks)
 
     def _detect_protocol(self, buffer: memoryview, count: int) -> None:
         start = bytes(buffer[: min(count, 4)])

@@ -16,6 +16,9 @@ from klamm.system.addresses import address_text
 from klamm.system.tcp import seen_from
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from klamm.kproto.frame import Chunks
     from klamm.proxy.addresses import Address
     from klamm.proxy.faults import Faults
     from klamm.proxy.watcher import Watcher
@@ -53,6 +56,11 @@ class Proxy:
         """The `Network` through which the proxy connects to the servers."""
         self.clock = clock
         self.watcher = watcher
+        self.on_sent: Callable[[int, Chunks], None] | None = None
+        """A callback that gets a link's id and the bytes that are about to be written to its client.
+
+        Unlike the watcher, it sees responses after fault rules have changed, delayed or dropped them.
+        """
         self.faults = faults
         self.names = names or TopicNames()
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))

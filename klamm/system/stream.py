@@ -93,13 +93,16 @@ class Stream(asyncio.BufferedProtocol):
         transport.write(data)
 
     def send(self, chunks: Sequence[RecordBytes]) -> None:
-        """Write chunks. Does nothing if the connection is closed."""
+        """Write chunks. Does nothing if the connection is closed.
+
+        This bypasses an override of `send_one`, so that a subclass that overrides both methods sees each byte once.
+        """
         if self.transport is None:
             return
         if len(chunks) == 1:
-            self.send_one(chunks[0])
+            Stream.send_one(self, chunks[0])
         elif sum(map(len, chunks)) < _JOIN_BELOW_BYTES:
-            self.send_one(b"".join(chunks))
+            Stream.send_one(self, b"".join(chunks))
         else:
             self.transport.writelines(chunks if len(chunks) <= _CHUNKS_MAX else _merged(chunks))
 

@@ -32,8 +32,11 @@ from klamm.server.network.memory import READ_BYTES, RequestMemory
 from klamm.system.stream import Stream
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.runtime.clock import Clock
     from klamm.server.network.produce_shortcut import ProduceShortcut
+    from klamm.server.network.request_log import ConnectionLog
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader
 
@@ -152,6 +155,10 @@ class Connection(Stream):
 
         Received bytes are offered to it before they are parsed in Python, unless a request is pending.
         """
+        self.log: ConnectionLog | None = None
+        """This connection's part of the request log, if the broker has one (`request_log.py`)."""
+        self.on_requests: Callable[[list[memoryview]], None] | None = None
+        """The request log's callback for the frames of a socket read, before they are served."""
         self._muted_until_ms = 0.0
         self._scratch = hooks.scratch
         self._frames = FrameReader(hooks.scratch, hooks.request_size_max, hooks.spares)
@@ -199,6 +206,8 @@ class Connection(Stream):
                 if served < 0:
                     return
                 received = frames.split(served, end)
+            if self.on_requests is not None:
+                self.on_requests(received)
             for frame in received:
                 size = len(frame) if frames.owned else 0
                 if (
@@ -278,7 +287,10 @@ class Connection(Stream):
                 size = tls.read(len(buffer), buffer)
                 if not size:
                     break
-                frames += [frame if self._frames.owned else bytes(frame) for frame in self._frames.received(size)]
+                received = self._frames.received(size)
+                if self.on_requests is not None:
+                    self.on_requests(received)
+                frames += [frame if self._frames.owned else bytes(frame) for frame in received]
         except (OSError, ValueError):  # no more data
             pass
         return deque(frame for frame in frames if frame[:2] == _PRODUCE)

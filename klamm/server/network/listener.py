@@ -13,7 +13,7 @@ from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.network import Listening, Network, TlsContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN
-from klamm.server.network.connection import Connection
+from klamm.server.network.connection import Connection, ConnectionHooks
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas, canonical
@@ -84,6 +84,8 @@ class Listener:
         self.name = server.listener_name
         self._quotas = quotas or ConnectionQuotas(clock)
         self._connections: dict[int, Connection] = {}
+        self.new_connection: Callable[[ConnectionHooks, int], Connection] = Connection
+        """The factory for connections. The request log replaces it."""
         self._next_id = 0
         self._listening: Listening | None = None
         self._host = ""
@@ -113,7 +115,7 @@ class Listener:
     def _connection(self) -> Connection:
         """Create the asyncio protocol object for an accepted connection."""
         self._next_id += 1
-        connection = self._connections[self._next_id] = Connection(self, self._next_id)
+        connection = self._connections[self._next_id] = self.new_connection(self, self._next_id)
         self._quotas.accepted(self.name)
         return connection
 

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.layers import Layers
     from klamm.server.network.connection import Connection
+    from klamm.server.network.request_log import BrokerRecorder
     from klamm.server.security.guarded_listener import ListenerGuard
 
 log = logging.getLogger(__name__)
@@ -85,6 +86,8 @@ class NodeListeners:
         The static configuration applies to these listeners instead, until their entry changes. The key is the listener
         name. A value of None means that the dynamic setting has no entry for that listener.
         """
+        self.recorder: BrokerRecorder | None = None
+        """The request log of the client listeners. Only a broker with controls has one."""
         follow_stores(broker)
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
@@ -102,7 +105,7 @@ class NodeListeners:
             guard = guard_of(self._broker, endpoint)
             server = guard.around(server)
         self._guards[endpoint.name] = guard
-        return Listener(
+        listener = Listener(
             server,
             self._network,
             self._broker.clock,
@@ -112,6 +115,9 @@ class NodeListeners:
             self._quotas if is_for_clients else self._controller_quotas,
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
+        if is_for_clients and self.recorder is not None:
+            listener.new_connection = self.recorder.new_connection
+        return listener
 
     def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
         """Return the host to bind for a listener.

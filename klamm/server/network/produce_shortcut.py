@@ -23,8 +23,8 @@ class ProduceShortcut:
     """The state that the native code needs to serve the Produce requests of one connection that share a header."""
 
     __slots__ = (
-        "_policies", "broker", "fd", "header", "now_ms", "open_small", "partitions", "real_file", "size_max",
-        "unsent_bytes",
+        "_policies", "broker", "fd", "header", "log", "now_ms", "open_small", "partitions", "real_file",
+        "size_max", "unsent_bytes",
     )  # fmt: skip
 
     def __init__(self, broker: Broker, policies: HeaderPolicies, header: KnownHeader, connection: Connection) -> None:
@@ -35,6 +35,7 @@ class ProduceShortcut:
         if connection.transport is not None and self.fd >= 0:
             self.unsent_bytes = connection.transport.get_write_buffer_size
         self.open_small, self.real_file = open_small, RealFile
+        self.log = connection.log
 
     def is_undisturbed(self) -> bool:
         """Return whether no quota, fault rule or observer applies. Native code calls this if the node has policies."""

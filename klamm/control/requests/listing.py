@@ -1,0 +1,127 @@
+"""The `requests` control: filters the brokers' request logs, and merges them in order of arrival."""
+
+from __future__ import annotations
+
+import difflib
+import heapq
+from fnmatch import fnmatchcase
+from functools import partial
+from itertools import repeat
+from typing import TYPE_CHECKING, Final
+
+from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.requests.collecting import Collector, NodeLog
+from klamm.control.requests.decoding import EntryDecoder, header_of
+from klamm.control.results import RequestLog
+from klamm.kproto.apis import APIS
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import MS_PER_TURN
+from klamm.server.network.request_log import ring_of
+from klamm.system import real_time
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from klamm.control.call import ControlCall
+    from klamm.runtime.steps import Work
+
+_API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
+
+
+class _Filter(NamedTuple):
+    """Which requests to list. `until_s` is on the recorders' clock, and `since_ms` is a wall time."""
+
+    api_keys: Collection[int]
+    topic: str | None
+    group: str | None
+    client_id: str | None
+    since_ms: int
+    until_s: float
+
+
+async def requests(
+    call: ControlCall,
+    *,
+    api: str | None,
+    topic: str | None,
+    group: str | None,
+    client_id: str | None,
+    node: int | None,
+    since: int | None,
+) -> RequestLog:
+    """List the logged requests that match all filters. Only the requests whose header matches are decoded."""
+    api_keys = APIS.keys() if api is None else _api_keys(api)
+    chosen = None if node is None else call.node(node)
+    collector = _collector(call)
+    # The brokers are read one after another. Without a common end, the list could have a request but lack its cause.
+    wanted = _Filter(api_keys, topic, group, client_id, since or 0, real_time.monotonic())
+    rings = sorted({ring_of(key) for key in api_keys})
+    logs = [await collector.read(each, rings) for each in call.cluster.brokers if chosen in (None, each)]
+    log = RequestLog()
+    log.dropped = sum(each.dropped for each in logs)
+    call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
+    clock = call.cluster.clock
+    pause_ms = clock.monotonic_ms() + MS_PER_TURN
+    for _ in _list(logs, wanted, collector.epoch_ms(), log):
+        if clock.monotonic_ms() >= pause_ms:
+            clock.call_soon(partial((pause := Reply[None]()).resolve, None))
+            await pause
+            pause_ms = clock.monotonic_ms() + MS_PER_TURN
+    return log
+
+
+async def last_request_ms(call: ControlCall) -> float | None:
+    """Return the arrival time of the newest logged request, or None if there is none since the last reset.
+
+    Like `requests`, this raises ControlError if the engine is Kafka and the clients use TLS.
+    """
+    collector = _collector(call)
+    times = [time_s for node in call.cluster.brokers if (time_s := await collector.newest_s(node)) is not None]
+    return collector.epoch_ms() + 1000 * max(times) if times else None
+
+
+def _collector(call: ControlCall) -> Collector:
+    if getattr(call.cluster, "is_encrypted", False):
+        call.cluster.require_klamm("the request log", "its proxy cannot read the requests of clients that use TLS")
+    return call.cluster.singleton(Collector)
+
+
+def _api_keys(patterns: str) -> set[int]:
+    """Return the keys of the APIs that the patterns match, ignoring case as fault rules do. Raises ControlError."""
+    keys: set[int] = set()
+    for pattern in map(str.strip, patterns.split("|")):
+        matching = {key for name, key in _API_KEYS.items() if fnmatchcase(name, pattern.lower())}
+        if not matching:
+            plain = pattern.lower().replace("_", "").removesuffix("request")
+            similar = difflib.get_close_matches(plain, _API_KEYS, 1) or [each for each in _API_KEYS if plain in each]
+            advice = "use a name such as Produce, or a pattern such as *Fetch"
+            if plain and similar:
+                advice = f"did you mean {APIS[_API_KEYS[similar[0]]].name}?"
+            raise ControlError(BAD_ARGUMENT, f"api: there is no API {pattern!r}; {advice}")
+        keys |= matching
+    return keys
+
+
+def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: RequestLog) -> Work[None]:
+    """Append the matching requests to `result`, in short steps."""
+    names = {topic_id: name for log in logs for topic_id, name in log.topic_names.items()}
+    rings = []
+    for log in logs:
+        decoder = EntryDecoder(log.node_id, names, epoch_ms)
+        rings += [zip(entries, repeat(decoder)) for entries in log.rings]
+    for entry, decoder in heapq.merge(*rings, key=lambda pair: pair[0].time_s):
+        yield
+        if entry.time_s > wanted.until_s:
+            break
+        if epoch_ms + 1000 * entry.time_s < wanted.since_ms or entry.request[1] not in wanted.api_keys:
+            continue
+        header = header_of(entry)
+        if header is not None and _has_match([header.client_id or ""], wanted.client_id):
+            for logged in (yield from decoder.decode(entry, header)):
+                if _has_match(logged["topics"], wanted.topic) and _has_match(logged["groups"], wanted.group):
+                    result.append(logged)
+
+
+def _has_match(names: Iterable[str], pattern: str | None) -> bool:
+    return pattern is None or any(name == pattern or fnmatchcase(name, pattern) for name in names)
