@@ -64,9 +64,10 @@ BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
 BARE_TASKS_ALLOWED = (
     "runtime/tasks.py",
     "system/tcp.py",  # cannot import the runtime, and reports the errors itself
-    *("control/http_api.py", "launch/child.py"),  # send the error to the caller
+    *("control/http_api.py", "launch/child.py", "testing/applications/launches.py"),  # send the error to the caller
     *(
         "control/call.py",
+        "control/nodes.py",
         "control/rollback/snapshots.py",
         "engine/node.py",
         "engine/node_context.py",

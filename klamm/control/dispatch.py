@@ -60,10 +60,20 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         result = await _run(cluster.new_call(timeout_s), name, partial(function, **checked))
     except ControlError as error:
         add_control(cluster, name, given, error)
+        if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
+            await _remember_failure(cluster)
         raise
     if name == "wait":
         add_control(cluster, name, given)
+    elif name == "note" and "topic" in given:
+        await _remember_failure(cluster)
     return result
+
+
+async def _remember_failure(cluster: ControlledCluster) -> None:
+    from klamm.control.reporting.overview import remember_failure
+
+    await remember_failure(cluster)
 
 
 async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], Awaitable[Any]]) -> Any:

@@ -22,6 +22,7 @@ _TEXT_MAX: Final = 1000
 _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 """The controls that are listed only if they fail."""
 _NEVER_LISTED: Final = frozenset({"report", "note"})
+_CLEANUPS: Final = frozenset({"clear", "reset", "restore"})
 _SHORT: Final = reprlib.Repr()
 _SHORT.maxstring = _SHORT.maxother = 60
 
@@ -46,6 +47,8 @@ class Timeline:
         self.entries = deque[Entry](maxlen=_KEPT)
         self.reset_ms = 0
         """The time of the last reset."""
+        self.has_moved_on = True
+        """Whether the test has done anything but clean up since a wait has timed out."""
 
 
 def add_control(
@@ -60,6 +63,7 @@ def add_control(
         text += f" failed: {error.message.removeprefix(f'{name} ').removeprefix('failed: ')}"
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
     entry = Entry(cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None)
+    cluster.singleton(Timeline).has_moved_on |= name not in _CLEANUPS
     entries = cluster.singleton(Timeline).entries
     if entry.has_failed and entries and entries[-1].text == entry.text:  # the caller is polling
         entries.pop()

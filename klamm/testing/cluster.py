@@ -414,14 +414,14 @@ class Cluster(Controls[Fault]):
     @overridable
     def kafka_python_config(self) -> dict[str, Any]:
         """The arguments of a kafka-python super user client, as in `KafkaProducer(**cluster.kafka_python_config)`."""
-        from klamm.presets.python_clients import kafka_python
+        from klamm.testing.client_settings import kafka_python
 
         return self._python_config(kafka_python)
 
     @overridable
     def aiokafka_config(self) -> dict[str, Any]:
         """The arguments of an aiokafka super user client, as in `AIOKafkaProducer(**cluster.aiokafka_config)`."""
-        from klamm.presets.python_clients import aiokafka
+        from klamm.testing.client_settings import aiokafka
 
         return self._python_config(aiokafka)
 

@@ -359,6 +359,7 @@ class _Watcher:
         __tracebackhide__ = True
         for application in self._applications:
             application.raise_crash()
+        __tracebackhide__ = False  # otherwise pytest adds a hint about hidden frames to the failures below
         self._check(list(self._faults))
         if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")

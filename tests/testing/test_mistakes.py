@@ -19,7 +19,7 @@ def bill(config, topic="orders", *, commits=True, **settings):
     with closing(Consumer(config | own | settings)) as consumer, Producer(config) as producer:
         consumer.subscribe([topic])
         while True:
-            if (order := consumer.poll(0.01)) and not order.error():
+            if (order := consumer.poll(0.01)) is not None and not order.error():
                 producer.produce("invoices", order.value().upper())
                 producer.flush()
                 if commits:
@@ -72,8 +72,12 @@ def transaction_without_commit(cluster):
 
 def blocking_wait_in_an_async_test(cluster):
     async def consume():
-        async with AIOKafkaConsumer("orders", **cluster.aiokafka_config, group_id="billing") as consumer:
+        consumer = AIOKafkaConsumer("orders", **cluster.aiokafka_config, group_id="billing")
+        try:
+            await consumer.start()
             await consumer.getone()
+        finally:
+            await consumer.stop()
 
     async def test():
         async with cluster.run(consume):
@@ -83,10 +87,10 @@ def blocking_wait_in_an_async_test(cluster):
 
 
 def producer_without_flush(cluster):
-    producer = Producer(cluster.client_config | {"linger.ms": 100_000, "log_level": 0})
-    producer.produce("orders", "tea")
-    until_request(cluster, "Metadata")
-    cluster.records("orders", count=1, **SOON)
+    with Producer(cluster.client_config | {"linger.ms": 100_000, "log_level": 0}) as producer:
+        producer.produce("orders", "tea")
+        until_request(cluster, "Metadata")
+        cluster.records("orders", count=1, **SOON)
 
 
 def another_address(cluster):
@@ -98,9 +102,9 @@ def another_address(cluster):
 
 def consumer_without_commit(cluster):
     cluster.produce("orders", "tea")
-    application(cluster, commits=False)
-    cluster.records("invoices", count=1)
-    cluster.wait(group="billing", lag=0, **SOON)
+    with application(cluster, commits=False):
+        cluster.records("invoices", count=1)
+        cluster.wait(group="billing", lag=0, **SOON)
 
 
 def ignored_delivery_error(cluster):
@@ -120,11 +124,11 @@ def two_consumers_in_one_group(cluster):
 
 
 def forgotten_hold(cluster):
-    rule = cluster.fault("hold", api="OffsetCommit", side="request")
     cluster.produce("orders", "tea")
-    application(cluster)
-    cluster.wait(fault=rule)
-    cluster.wait(group="billing", lag=0, **SOON)
+    with cluster.fault("hold", api="OffsetCommit", side="request") as rule:
+        application(cluster)
+        cluster.wait(fault=rule)
+        cluster.wait(group="billing", lag=0, **SOON)
 
 
 def application_that_crashes(cluster):
@@ -154,9 +158,7 @@ def report_of(mistake):
     with Cluster(topics=["orders", "invoices"]) as cluster:
         with pytest.raises((TimeoutError, AttributeError)):
             mistake(cluster)
-        report = cluster.report()
-        cluster.clear()
-    return report
+        return cluster.report()
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
@@ -164,6 +166,17 @@ def test_the_report_names_the_cause(mistake):
     report = report_of(mistake)
     assert [MISTAKES[mistake] in cause for cause in report["causes"]] == [True], report["text"]
     assert "MEMBER_ID_REQUIRED" not in report["text"]
+
+
+def test_causes_end_when_the_test_moves_on():
+    with Cluster(topics=["orders"]) as cluster:
+        with pytest.raises(TimeoutError):
+            transaction_without_commit(cluster)
+        cluster.reset()
+        assert "is still open" in cluster.report(since=1)["causes"][0]  # as a test plugin asks
+        assert cluster.report()["causes"] == []
+        cluster.produce("orders", "tea")
+        assert cluster.report(since=1)["causes"] == []
 
 
 def test_a_healthy_test_has_no_cause():

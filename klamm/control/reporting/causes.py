@@ -6,15 +6,13 @@ failed, and only for the topic or group that it asked for.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import groups
 from klamm.client.offsets import LATEST
-from klamm.control.faults import FaultLedger
 from klamm.control.names import partition_names, similar_name
-from klamm.control.requests.listing import last_request_ms, requests
-from klamm.faults.rules import HOLD
+from klamm.control.requests.listing import requests
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
@@ -25,6 +23,10 @@ if TYPE_CHECKING:
 
 _NAMES_MAX: Final = 5
 _COMMITS: Final = "OffsetCommit|TxnOffsetCommit"
+_NO_CLIENT: Final = (
+    "No client has sent a request to this cluster. The application has not started, has exited before it could "
+    "connect, or uses another address than the cluster's bootstrap servers."
+)
 
 
 class Diagnosis:
@@ -36,47 +38,58 @@ class Diagnosis:
             each for each in entries if each.has_failed and each.control in ("wait", "records", "offsets", "note")
         ]
         self._has_failed = bool(failed)
+        self.causes: list[str] = []
         self._awaited_topics = sorted({each.topic for each in failed if each.topic and not each.group})
         self._awaited_groups = sorted({each.group for each in failed if each.group})
 
-    def from_state(self) -> Iterator[str]:
-        """Yield the causes that need no further request."""
-        yield from dict.fromkeys(each.text for each in self._entries if each.is_cause)
-        yield from self._similar_topics()
-        yield from self._missing_groups()
-        yield from self._open_transactions()
+    def check_state(self) -> None:
+        """Add the causes that need no further request."""
+        causes, topics = self.causes, self._overview.topics
+        causes += dict.fromkeys(each.text for each in self._entries if each.is_cause)
+        causes += [*self._similar_topics(), *self._missing_groups(), *self._open_transactions()]
         for name in self._awaited_topics:
-            if (topic := self._overview.topics.get(name)) and _has_only_aborted(topic):
-                yield f"Topic {name} has only aborted records: the transaction was aborted, or has timed out."
+            if name in topics and _has_only_aborted(topics[name]):
+                causes.append(f"Topic {name} has only aborted records: the transaction was aborted, or has timed out.")
         if self._has_failed:
-            yield from self._held_requests()
-            yield from filter(None, map(_idle_members, self._overview.groups.values()))
+            causes += [
+                f"Fault {rule} holds a request until the test clears that rule."
+                for rule in self._overview.holding_rules
+            ]
+            causes += filter(None, map(_idle_members, self._overview.groups.values()))
 
-    async def from_requests(self) -> AsyncIterator[str]:
-        """Yield the causes that the request log shows."""
-        if (await last_request_ms(self._call) or 0) < self._since_ms + 1:
-            if self._has_failed and not any(each.is_cause for each in self._entries):
-                yield (
-                    "No client has sent a request to this cluster. The application has not started, has exited before "
-                    "it could connect, or uses another address than the cluster's bootstrap servers."
-                )
+    async def check_requests(self, *, has_requests: bool) -> None:
+        """Add the causes that the request log shows."""
+        if has_requests:
+            self.causes += await self._unknown_topics()
+            self.causes += await self._started_at_latest()
+        if not self._has_failed:
             return
-        for cause in await self._unknown_topics():
-            yield cause
-        for cause in await self._started_at_latest():
-            yield cause
         for name in self._awaited_topics:
-            if cause := await self._not_produced(name):
-                yield cause
+            self.causes += await self._refused("Produce", f"Produce request for topic {name}", topic=_literal(name))
         for group_id in self._awaited_groups:
-            if cause := await self._not_committed(group_id):
-                yield cause
-        if self._has_failed and (cause := await self._not_fetched()):
-            yield cause
+            self.causes += await self._refused(_COMMITS, f"commit of group {group_id}", group=_literal(group_id))
+        # What has not happened is usually an effect of another cause, so only the first such step is named.
+        if not self.causes and (cause := await self._missing_step() if has_requests else _NO_CLIENT):
+            self.causes.append(cause)
+
+    async def _missing_step(self) -> str:
+        causes = [await self._not_fetched()]
+        causes += [await self._not_produced(name) for name in self._awaited_topics]
+        causes += [await self._not_committed(group_id) for group_id in self._awaited_groups]
+        return next(filter(None, causes), "")
+
+    async def _refused(self, api: str, subject: str, **filters: str) -> list[str]:
+        if not (sent := await self._requests(api, **filters)) or not sent[-1]["errors"]:
+            return []
+        return [
+            f"The last {subject}, from client {sent[-1]['client_id']}, failed with {_names(sent[-1]['errors'])}, and "
+            "was not repeated. The application may ignore that result."
+        ]
 
     async def _requests(self, api: str, **filters: Any) -> list[LoggedRequest]:
         others = dict.fromkeys(("topic", "group", "client_id", "node"))
-        return await requests(self._call, api=api, since=self._since_ms + 1, **others | filters)
+        log = await requests(self._call, api=api, since=self._since_ms + 1, **others | filters)
+        return [each for each in log if each["time"] < self._overview.time_ms + 1]
 
     # -- names --
 
@@ -134,25 +147,17 @@ class Diagnosis:
             )
 
     async def _not_produced(self, name: str) -> str:
-        topic, sent = self._overview.topics.get(name), await self._requests("Produce", topic=name)
-        if sent and (errors := sent[-1]["errors"]):
-            return (
-                f"The last Produce request for topic {name}, from client {sent[-1]['client_id']}, failed with "
-                f"{_names(errors)}, and was not repeated. The application may ignore the result of its sends."
-            )
-        if sent or (topic and topic.records) or similar_name(name, self._overview.topic_names or ()):
+        if (topic := self._overview.topics.get(name)) and topic.records:
             return ""
-        if others := sorted({each for request in await self._requests("Produce") for each in request["topics"]}):
-            return f"No client has sent a record to topic {name}. Clients have sent records to {_names(others)}."
+        written = sorted({each for request in await self._requests("Produce") for each in request["topics"]})
+        if name in written:
+            return ""
+        if written:
+            return f"No client has sent a record to topic {name}. Clients have sent records to {_names(written)}."
         return (
-            "No client has sent a record to any topic. If the application has produced one, it is still in the "
-            "producer's buffer: flush or close the producer."
+            "No client has sent a record to any topic. Either the application has not produced one, or the record is "
+            "still in the producer's buffer: then flush or close the producer."
         )
-
-    def _held_requests(self) -> Iterator[str]:
-        for rule in self._call.cluster.singleton(FaultLedger).active:
-            if rule.do == HOLD and rule.applied:
-                yield f"Fault {rule.id} ({rule.name}) holds a request until the test clears that rule."
 
     # -- consumers --
 
@@ -185,8 +190,6 @@ class Diagnosis:
         if (facts := self._overview.groups.get(group_id)) is None or not facts.offsets["lag"]:
             return ""
         commits = await self._requests(_COMMITS, group=_literal(group_id))
-        if commits and (errors := commits[-1]["errors"]):
-            return f"The last commit of group {group_id} failed with {_names(errors)}, and was not repeated."
         if not facts.group.members:
             return f"Group {group_id} has no members: its consumers have been closed, or have not started."
         if commits or facts.group.type == groups.SHARE:
@@ -198,7 +201,7 @@ class Diagnosis:
 
     async def _not_fetched(self) -> str:
         produced = {each.topic for each in self._entries if each.control == "produce" and not each.has_failed}
-        if not (produced := produced & self._overview.topics.keys()):
+        if not (produced := (produced & self._overview.topics.keys()).difference(self._awaited_topics)):
             return ""
         fetched = {name for each in await self._requests("Fetch|ShareFetch") for name in each["topics"]}
         if produced & fetched:
@@ -226,7 +229,7 @@ def _idle_members(facts: GroupFacts) -> str:
 
 def _log_ends(entry: LoggedRequest) -> Iterator[tuple[TopicPartition, int]]:
     """Yield the offsets in a ListOffsets response for the partitions whose end the client has asked for."""
-    asked = {key for key, row in _partitions(entry["request"]) if row["timestamp"] == LATEST}
+    asked = {key for key, row in _partitions(entry["request"]) if row.get("timestamp") == LATEST}
     for key, row in _partitions(entry["response"] or {}):
         if key in asked and not row["error_code"]:
             yield key, row["offset"]

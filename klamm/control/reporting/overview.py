@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups, offsets, topics, transactions
 from klamm.client.reading import Reader
 from klamm.control.counting import count_records
-from klamm.control.errors import NotYet
+from klamm.control.errors import ControlError, NotYet
 from klamm.control.positions import group_offsets
+from klamm.control.timeline import Timeline
 from klamm.control.topics import CreatedTopics, is_automatic
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
@@ -19,11 +21,15 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
     from klamm.control import results
-    from klamm.control.call import ControlCall
+    from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
 
+_STEP_S: Final = 1.5
+"""How long the report waits for the topics, for the groups, and for the request log."""
+_AT_FAILURE_S: Final = 0.5
+"""The longest time by which taking an overview delays the error of a wait."""
 _TOPICS_MAX, _GROUPS_MAX = 50, 20
 _COUNTED_MAX: Final = 1000
 """The number of offsets up to which records are counted. Beyond it, the offsets themselves are the count."""
@@ -49,9 +55,12 @@ class Overview:
     """The facts that have been collected. They stay incomplete if the cluster does not respond in time.
 
     The lists of names are complete, while `topics` and `groups` describe only some. A list is None until it is known.
+    `group_ids` is set last, so it also shows whether the overview is complete.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, time_ms: int) -> None:
+        self.time_ms = time_ms
+        self.holding_rules: list[str] = []
         self.topic_names: list[str] | None = None
         self.group_ids: list[str] | None = None
         self.topics: dict[str, TopicFacts] = {}
@@ -69,12 +78,53 @@ class Overview:
             self.transactions = await call.run_on_any_broker(_open_transactions)
 
     async def add_groups(self, call: ControlCall, preferred: Collection[str]) -> None:
-        self.group_ids, described = await call.run_on_any_broker(_groups, preferred)
+        group_ids, described = await call.run_on_any_broker(_groups, preferred)
         for group in described:
             with contextlib.suppress(KafkaError):  # the group has been deleted, or its coordinator has moved
                 self.groups[group.group_id] = GroupFacts(
                     group, await group_offsets(call, group.group_id, None, _COUNTED_MAX)
                 )
+        self.group_ids = group_ids
+
+
+class LastFailure:
+    """The cluster as it was when a wait last timed out.
+
+    The causes must be derived from that state, because a test stops its application before the report is made.
+    """
+
+    overview: Overview | None = None
+
+
+async def take_overview(call: ControlCall) -> Overview:
+    """Describe the cluster. The topics and groups that the latest controls have named are described first."""
+    cluster = call.cluster
+    overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
+    if "faults" in cluster.repeated:
+        from klamm.control.faults import FaultLedger
+        from klamm.faults.rules import HOLD
+
+        holding = [rule for rule in cluster.singleton(FaultLedger).active if rule.do == HOLD and rule.applied]
+        overview.holding_rules = [f"{rule.id} ({rule.name})" for rule in holding]
+    async with limited_step(call):
+        await overview.add_topics(call, {each.topic for each in entries if each.topic})
+    async with limited_step(call):
+        await overview.add_groups(call, {each.group for each in entries if each.group})
+    return overview
+
+
+async def remember_failure(cluster: ControlledCluster) -> None:
+    overview = await take_overview(cluster.new_call(_AT_FAILURE_S * cluster.slowness))
+    if overview.group_ids is not None:
+        cluster.singleton(LastFailure).overview, cluster.singleton(Timeline).has_moved_on = overview, False
+
+
+@contextlib.asynccontextmanager
+async def limited_step(call: ControlCall) -> AsyncIterator[None]:
+    """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all."""
+    with contextlib.suppress(TimeoutError, KafkaError, ControlError, NotYet):
+        async with asyncio.timeout(min(_STEP_S * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
+            yield
 
 
 # -- inside a broker --

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.errors import ControlError, NotYet
 from klamm.control.failure_log import recorded_rows
 from klamm.control.timeline import Entry, Timeline
-from klamm.kproto.errors import KafkaError, name_of
+from klamm.kproto.errors import name_of
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -21,8 +18,6 @@ _SHOWN: Final = 20
 """The maximum number of errors, events, warnings and fault rules in a report. The latest ones are shown."""
 _TIMELINE_SHOWN: Final = 50
 _PARTITIONS_SHOWN: Final = 8
-_STEP_S: Final = 1.5
-"""How long the report waits for the topics, for the groups, and for the request log."""
 _NORMAL_ERRORS: Final = frozenset(
     {
         "MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS", "COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE",
@@ -62,10 +57,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         "faults": faults,
         "text": "",
     }
-    has_requests = False
-    if call.timeout_s:
-        since = max(since, timeline.reset_ms)
-        has_requests = await _diagnose(call, result, [each for each in entries if each.time > since], since)
+    has_requests = bool(call.timeout_s) and await _diagnose(call, result, since)
     lines = list(_lines(result, len(_merged(errors)), len(_merged(recorded["warnings"]))))
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
@@ -74,23 +66,13 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     return result
 
 
-async def _diagnose(call: ControlCall, result: results.Report, entries: Sequence[Entry], since_ms: int) -> bool:
+async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) -> bool:
     """Add the topics, groups and causes to a report. Returns whether a client has sent a request after `since_ms`."""
     from klamm.control.reporting.causes import Diagnosis
-    from klamm.control.reporting.overview import Overview
+    from klamm.control.reporting.overview import LastFailure, limited_step, take_overview
     from klamm.control.requests.listing import last_request_ms
 
-    overview, has_requests = Overview(), False
-    async with _step(call):
-        await overview.add_topics(call, {each.topic for each in entries if each.topic})
-    async with _step(call):
-        await overview.add_groups(call, {each.group for each in entries if each.group})
-    diagnosis = Diagnosis(call, overview, entries, since_ms)
-    result["causes"] += diagnosis.from_state()
-    async with _step(call):
-        has_requests = (await last_request_ms(call) or 0) >= since_ms + 1
-        async for cause in diagnosis.from_requests():
-            result["causes"].append(cause)
+    timeline, overview = call.cluster.singleton(Timeline), await take_overview(call)
     result["topics"] = [
         {"topic": name, "partitions": each.partition_count, "records": each.records, "is_automatic": each.is_automatic}
         for name, each in overview.topics.items()
@@ -98,15 +80,20 @@ async def _diagnose(call: ControlCall, result: results.Report, entries: Sequence
     result["groups"] = [
         {**offsets, "state": group.state, "members": len(group.members)} for group, offsets in overview.groups.values()
     ]
+    first_ms, has_requests = max(since_ms, timeline.reset_ms), False
+    failure = None if timeline.has_moved_on else call.cluster.singleton(LastFailure).overview
+    if failure is not None and failure.time_ms > (since_ms or timeline.reset_ms):
+        overview = failure
+    is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
+    entries = [each for each in timeline.entries if each.time > (since_ms if is_before_reset else first_ms)]
+    diagnosis = Diagnosis(call, overview, entries, first_ms)
+    diagnosis.check_state()
+    async with limited_step(call):
+        has_requests = (await last_request_ms(call) or 0) >= first_ms + 1
+        if not is_before_reset:
+            await diagnosis.check_requests(has_requests=has_requests)
+    result["causes"] = diagnosis.causes
     return has_requests
-
-
-@contextlib.asynccontextmanager
-async def _step(call: ControlCall) -> AsyncIterator[None]:
-    """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all."""
-    with contextlib.suppress(TimeoutError, KafkaError, ControlError, NotYet):
-        async with asyncio.timeout(min(_STEP_S * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
-            yield
 
 
 def _is_normal(row: ReportRow, injected: set[str]) -> bool:

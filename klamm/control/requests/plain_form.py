@@ -84,6 +84,12 @@ def _plan(schema: Schema, version: int, parent: str) -> tuple[tuple[str, ...], t
     return tuple(field.name for field in fields), tuple(special)
 
 
+@cache
+def _name_fields(schema: Schema) -> list[str]:
+    """Return the field in which other versions of a struct have the topic's name instead of its id, if there is one."""
+    return [field.name for field in schema.fields if field.name in ("name", "topic", "topic_name")]
+
+
 def _kind(field: Field, siblings: set[str], parent: str) -> _Kind | None:
     if field.type == "bytes":
         return _Kind.SECRET if is_secret_field(field) else _Kind.BYTES
@@ -160,6 +166,9 @@ class PlainForm:
                         yield
             else:
                 plain[field.name] = self._value(kind, value, plain)
+                if kind is _Kind.TOPIC_ID and value != ZERO_UUID:  # so that all versions have the name
+                    for name in _name_fields(struct.__schema__):
+                        plain.setdefault(name, self.topic_name(bytes(value)))
         return plain
 
     def _value(self, kind: _Kind, value: Any, siblings: Mapping[str, Any]) -> Any:
