@@ -90,7 +90,8 @@ async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advan
     if offsets:
         count = f"{len(offsets)} committed offset{'s' * (len(offsets) != 1)}"
         await note(call, text=f"advance has made {count} expire", is_cause=False, topic=None)
-    return results.AdvanceDetails(**result, expired_offsets=len(offsets)) if details else result
+    detailed: results.AdvanceDetails = {**result, "expired_offsets": len(offsets)}
+    return detailed if details else result
 
 
 async def _forget_ages(call: ControlCall) -> None:

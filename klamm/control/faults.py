@@ -36,6 +36,8 @@ from klamm.runtime.tasks import spawn
 from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 from klamm.tuples import NamedTuple
 
+INTERNAL: Final = "a step of a control"
+"""The name of the rules that klamm adds for its own purposes. Reports omit them."""
 _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000
 """The maximum number of removed fault rules whose counts are still kept."""
@@ -122,8 +124,9 @@ async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
     ledger = call.cluster.singleton(FaultLedger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
     await ledger.remove(call.cluster, chosen)
-    call.waits_for("the rule is removed, but its control is still running")
-    await ledger.runs.end(chosen, is_reset=False)
+    if any(map(ledger.runs.is_running, chosen)):
+        call.waits_for("the rule is removed, but its control is still running")
+        await ledger.runs.end(chosen, is_reset=False)
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
@@ -223,7 +226,10 @@ class FaultLedger:
         return self.known[rule_id]
 
     def note_hit(self, rule: Rule, request: str) -> None:
-        self._hits.append({"time": StoppedClock().time_ms(), "text": f"fault {rule.id} ({rule.name}) hit {request}"})
+        if rule.name != INTERNAL:
+            self._hits.append(
+                {"time": StoppedClock().time_ms(), "text": f"fault {rule.id} ({rule.name}) hit {request}"}
+            )
 
     def run_control(self, rule: Rule) -> Reply[None]:
         """Start a rule's control, unless the rule has been removed since its hit."""
@@ -328,7 +334,8 @@ class FaultLedger:
         """Describe the rules that have been active at any time after both `time_ms` and the last reset."""
         await self.collect_misses(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
-        return [self.describe(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
+        listed = [rule for rule in self.known.values() if rule.id in removed or rule in self.active]
+        return [self.describe(rule) for rule in listed if rule.name != INTERNAL]
 
     def describe(self, rule: Rule) -> results.RuleState:
         """Describe a rule and how often it was applied.

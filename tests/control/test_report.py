@@ -96,6 +96,14 @@ def test_a_report_changes_nothing_and_does_not_wait_for_an_offline_partition():
             assert [topic.name for topic in ask(client, MetadataRequest(topics=None), 12).topics] == ["t"]
 
 
+def test_the_rules_of_a_restore_are_not_listed():
+    with Cluster(topics=["t"]) as cluster, member(cluster):
+        cluster.wait(group="g")
+        cluster.restore(cluster.snapshot())
+        report = cluster.report()
+    assert (report["faults"], [row for row in report["timeline"] if row["kind"] == "fault"]) == ([], [])
+
+
 def warn(inside: NodeContext, text):
     logging.getLogger("klamm.server").warning("%s", text)
     yield

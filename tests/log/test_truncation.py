@@ -351,12 +351,14 @@ def test_a_new_leader_does_not_wait_for_descriptors(harness: Any, times: int | N
     for _ in range(5):
         harness.append(log)
     log.log_dir.flusher = io = LanesIo("test-io", lambda _: None, 1)
+    has_failure = threading.Event()
+    io.submit(has_failure.wait, lambda _: None)  # otherwise the thread could finish the cut first
     log.truncate_to(3, wait=False)
     disk.fail("open", errno.EMFILE, times=times)
+    has_failure.set()
     if times is None:
         with pytest.raises(TooManyOpenFiles):
-            while True:
-                harness.append(log)
+            harness.append(log)
         disk.heal()
     while log.truncation.cuts:
         io.drain()

@@ -240,7 +240,13 @@ class FormerMembers:
             return
         await call.run_on_brokers(keep_counts, self._topics)
         rule = await faults.fault(
-            call, do="error", api=_BY_POSITION, error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
+            call,
+            do="error",
+            api=_BY_POSITION,
+            error="NOT_LEADER_OR_FOLLOWER",
+            times=1 << 40,
+            optional=True,
+            name=faults.INTERNAL,
         )
         try:
             await call.run_on_brokers(_observe, self, True)
