@@ -8,7 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-WITH_OWN_TESTS = ("containers.md",)
+FRAMEWORK_GUIDES = ("faststream.md", "quix-streams.md", "fastapi.md")
+WITH_OWN_TESTS = ("containers.md", *FRAMEWORK_GUIDES)
 PRELUDE = """
 set -euo pipefail
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
