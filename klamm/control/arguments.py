@@ -158,6 +158,10 @@ def _position(name: str, value: object) -> object:
     return Position("offset" if str(value).isdecimal() else "time", number)
 
 
+def _api_names(name: str, value: object) -> str:
+    return _string(name, "|".join(map(str, value)) if isinstance(value, list | tuple) else value)
+
+
 def _decoding(name: str, value: object) -> bool | str:
     if str(value).lower() not in ("true", "false", "json"):
         raise _refused(name, "true, false or json", value)
@@ -184,6 +188,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "Timestamp": _timestamp,
     "Position": _position,
     "TransactionState": partial(_one_of, get_args(TransactionState)),
+    "ApiNames": _api_names,
     "Decoding": _decoding,
 }
 """The converter for each annotation that a declaration may use. A converter gets the argument's name and value."""

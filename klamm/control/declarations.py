@@ -58,6 +58,7 @@ Timestamp: TypeAlias = "int | str | datetime"
 """Milliseconds since the epoch, a datetime, or a string such as "2026-12-24T18:00:00Z"."""
 Position: TypeAlias = "int | str | datetime"
 """A place in a partition: an offset, "earliest", "latest", or a time as a datetime or an ISO 8601 string."""
+ApiNames: TypeAlias = str | Sequence[str]
 TransactionState: TypeAlias = Literal["committed", "aborted", "open"]
 Decoding: TypeAlias = bool | Literal["json"]
 
@@ -307,10 +308,10 @@ class Controls(ABC, Generic[FaultHandle]):
     def end_transaction(
         self, transactional_id: str, *, commit: bool = True, timeout: Duration | None = None
     ) -> results.EndedTransaction:
-        """Commit or abort a transaction that `produce` has left open.
+        """Commit or abort an open transaction, such as one of `produce` or of a killed application.
 
         Args:
-            transactional_id: The `transactional_id` in the result of `produce`.
+            transactional_id: The producer's transactional id. For `produce`, it is in the result.
             commit: If false, abort the transaction.
 
         Example:
@@ -468,7 +469,7 @@ class Controls(ABC, Generic[FaultHandle]):
     @control("requests.listing", "api")
     def requests(
         self,
-        api: str | None = None,
+        api: ApiNames | None = None,
         *,
         topic: str | None = None,
         group: str | None = None,
@@ -482,7 +483,8 @@ class Controls(ABC, Generic[FaultHandle]):
         The log is bounded, and contains neither secrets nor the keys and values of records.
 
         Args:
-            api: An API name or a pattern, such as "Produce" or "*Commit". Separate several with a vertical bar.
+            api: An API name or a pattern, such as "Produce" or "*Commit". Give several as a list, or separated by
+                vertical bars.
             topic: List only the requests that name a topic with this name or pattern.
             group: List only the requests that name a group with this id or pattern.
             client_id: List only the requests with this client id or pattern.

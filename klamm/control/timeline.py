@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.errors import ControlError
 
+ENDED: Final = "has ended without an error"
+"""The end of the note about an application that has returned by itself."""
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
 _READS: Final = frozenset({"records", "offsets", "requests", "events"})
@@ -58,6 +60,8 @@ def add_control(
     is_poll = name == "wait" and str(arguments.get("hits")) == "0"
     if name in _NEVER_LISTED or (error is None and (name in _READS or is_poll)):
         return
+    if name == "produce" and not arguments.keys() & {"value", "values", "records"}:
+        arguments = {**arguments, "value": None}
     text = " ".join([name, *(f"{key}={_shown(value)}" for key, value in arguments.items())])
     if error is not None:
         text += f" failed: {error.message.removeprefix(f'{name} ').removeprefix('failed: ')}"

@@ -348,7 +348,11 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
     state: results.GroupLag = {"group": group_id, "lag": total, "partitions": rows}
     if total > allowed:
         behind = partition_names(partition for partition, lag in lags.items() if lag.total)
-        raise NotYet("; ".join([f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]), state)
+        reasons = [f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]
+        committing = {name for (name, _), lag in lags.items() if lag.offset is not None}
+        if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
+            reasons.append("the group has caught up wherever it commits, so pass `topic` to ignore the other topics")
+        raise NotYet("; ".join(reasons), state)
     return state
 
 

@@ -49,6 +49,11 @@ def never_matches(rule: Rule) -> str:
     return ""
 
 
+def names_group(api_name: str) -> bool:
+    """Return whether a request of this API can name a group."""
+    return any("group" in keys for keys in _named_by(api_name))
+
+
 def _keys_of(item: Item) -> frozenset[str]:
     return frozenset(key for key, value in item._asdict().items() if value is not None)
 

@@ -82,3 +82,12 @@ def test_topics_change_on_all_brokers():
         assert cluster.records("prices") == []
         cluster.delete_topic("orders")
         assert cluster.topics() == ["prices"]
+
+
+def test_a_lag_in_a_topic_without_commits_suggests_topic(cluster):
+    cluster.produce("changelog", "a")
+    with member(cluster, topic="orders changelog", **{"auto.offset.reset": "latest"}):
+        cluster.wait(group="g")
+    cluster.seek("g", "orders", to="latest")
+    with pytest.raises(TimeoutError, match="pass `topic` to ignore the other topics"):
+        cluster.wait(group="g", lag=0, timeout=0)

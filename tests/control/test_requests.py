@@ -412,3 +412,10 @@ async def test_the_proxy_for_kafka_logs_and_reports_what_its_rules_inject():
         *["NOT_ENOUGH_REPLICAS for t-0"] * 2,
         "connection closed: the fault rule f applies",
     ]
+
+
+def test_a_filter_that_cannot_match_is_refused():
+    with Cluster() as cluster:
+        with pytest.raises(ControlError, match="no Produce request names a group; use client_id"):
+            cluster.requests("Produce", group="g")
+        assert cluster.requests(["Produce", "OffsetCommit"], group="g") == []

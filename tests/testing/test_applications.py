@@ -168,6 +168,15 @@ def test_a_command_that_fails_ends_the_wait_with_its_output(cluster):
     assert str(raised.value).endswith("No module named 'billing'")
 
 
+def test_a_timeout_shows_the_last_output_of_a_noisy_command(cluster, capsys):
+    script = "import time; print('again\\n' * 50_000 + 'KeyError: cups'); time.sleep(600)"
+    with cluster.run([sys.executable, "-c", script]) as application, pytest.raises(TimeoutError) as raised:
+        wait_until(lambda: application.output.endswith("cups\n"))
+        cluster.wait(topic="t", timeout=0)
+    assert raised.value.__notes__[0].endswith("again\nKeyError: cups")
+    assert len(capsys.readouterr().out) < 120_000
+
+
 def is_alive(pid):
     with contextlib.suppress(OSError), open(f"/proc/{pid}/stat") as file:
         return file.read().rpartition(") ")[2][0] != "Z"
@@ -178,7 +187,7 @@ def is_alive(pid):
 def test_no_process_of_a_command_is_left(cluster):
     with cluster.run(["sh", "-c", "trap '' TERM; sleep 600 & echo $!; wait"]) as application:
         child = int(wait_until(lambda: application.output))
-        with pytest.raises(ApplicationError, match="it has ignored SIGTERM, and was killed"):
+        with pytest.raises(ApplicationError, match="it has not exited after SIGTERM, and was killed"):
             application.stop(0.05)
     wait_until(lambda: not is_alive(child))
 

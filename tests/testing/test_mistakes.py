@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 from aiokafka import AIOKafkaConsumer
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster
@@ -131,6 +131,20 @@ def forgotten_hold(cluster):
         cluster.wait(group="billing", lag=0, **SOON)
 
 
+def endless_retry_of_a_poison_record(cluster):
+    def retry(config):
+        with closing(Consumer(config | {"group.id": "billing", "fetch.wait.max.ms": 1})) as consumer:
+            consumer.assign([start := TopicPartition("orders", 0, 0)])
+            while True:
+                if consumer.poll(0.01) is not None:
+                    consumer.seek(start)
+
+    cluster.produce("orders", "{oops")
+    with cluster.run(retry, cluster.client_config):
+        wait_until(lambda: len(cluster.requests("Fetch")) > 15)
+        cluster.records("invoices", count=1, **SOON)
+
+
 def application_that_crashes(cluster):
     cluster.produce("orders", None, key="alice")
     application(cluster)
@@ -146,10 +160,11 @@ MISTAKES = {
     blocking_wait_in_an_async_test: "The blocking call cluster.wait(...) in an async test",
     producer_without_flush: "No client has sent a record to any topic.",
     another_address: "No client has sent a request to this cluster.",
-    consumer_without_commit: "The members of group billing have not sent a commit",
+    consumer_without_commit: "The members of group billing have fetched records, but have not sent a commit",
     ignored_delivery_error: "for topic small, from client rdkafka, failed with MESSAGE_TOO_LARGE",
     two_consumers_in_one_group: "Group billing has 2 members, and ",
     forgotten_hold: "Fault 1 (do=hold api=OffsetCommit side=request) holds a request",
+    endless_retry_of_a_poison_record: "Consumer rdkafka has fetched offset 0 of orders-0",
     application_that_crashes: "has crashed: AttributeError",
 }
 

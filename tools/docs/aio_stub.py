@@ -23,6 +23,7 @@ from typing import Any, Literal, Unpack, overload
 
 from klamm.control import results
 from klamm.control.declarations import (
+    ApiNames,
     Duration,
     FaultAction,
     Keep,

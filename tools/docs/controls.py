@@ -52,6 +52,7 @@ _TYPES: Final = {
     "Timestamp": "milliseconds, datetime or ISO 8601 string",
     "Position": 'offset, `"earliest"`, `"latest"`, datetime or ISO 8601 string',
     "TransactionState": _one_of(TransactionState),
+    "ApiNames": "string, or list of strings",
     "Decoding": 'boolean or `"json"`',
     "Unpack[RuleKeys]": "[rule keys](fault-rules.md)",
 }

@@ -44,6 +44,7 @@ _TYPES: Final = (
     "Timestamp",
     "Position",
     "TransactionState",
+    "ApiNames",
     "Decoding",
 )
 _KAFKA_ERRORS: Final = ("klamm.kproto.errors.KafkaError", "klamm.kproto.errors.ProtocolError")

@@ -6,6 +6,7 @@ failed, and only for the topic or group that it asked for.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,6 +14,7 @@ from klamm.client import groups
 from klamm.client.offsets import LATEST
 from klamm.control.names import partition_names, similar_name
 from klamm.control.requests.listing import requests
+from klamm.control.timeline import ENDED
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlCall
@@ -23,10 +25,7 @@ if TYPE_CHECKING:
 
 _NAMES_MAX: Final = 5
 _COMMITS: Final = "OffsetCommit|TxnOffsetCommit"
-_NO_CLIENT: Final = (
-    "No client has sent a request to this cluster. The application has not started, has exited before it could "
-    "connect, or uses another address than the cluster's bootstrap servers."
-)
+_REPEATS_MIN: Final = 5
 
 
 class Diagnosis:
@@ -64,13 +63,20 @@ class Diagnosis:
             self.causes += await self._started_at_latest()
         if not self._has_failed:
             return
+        self.causes += await self._repeated_fetches()
         for name in self._awaited_topics:
             self.causes += await self._refused("Produce", f"Produce request for topic {name}", topic=_literal(name))
         for group_id in self._awaited_groups:
             self.causes += await self._refused(_COMMITS, f"commit of group {group_id}", group=_literal(group_id))
         # What has not happened is usually an effect of another cause, so only the first such step is named.
-        if not self.causes and (cause := await self._missing_step() if has_requests else _NO_CLIENT):
+        if not self.causes and (cause := await self._missing_step() if has_requests else self._no_client()):
             self.causes.append(cause)
+
+    def _no_client(self) -> str:
+        reason = "has not started, has exited before it could connect, or uses another address than the cluster's"
+        if any(each.text.endswith(ENDED) for each in self._entries):
+            reason = "has ended without an error before it has connected"
+        return f"No client has sent a request to this cluster. The application {reason}."
 
     async def _missing_step(self) -> str:
         causes = [await self._not_fetched()]
@@ -143,7 +149,8 @@ class Diagnosis:
             yield (
                 f"The transaction of {transaction.transactional_id} is still open in "
                 f"{partition_names(transaction.partitions)}. Until it is committed or aborted, its records and all "
-                "later ones are hidden from read_committed consumers, and from wait and records."
+                "later ones are hidden from read_committed consumers, and from wait and records. If its producer was "
+                "killed, abort it with end_transaction."
             )
 
     async def _not_produced(self, name: str) -> str:
@@ -194,10 +201,31 @@ class Diagnosis:
             return f"Group {group_id} has no members: its consumers have been closed, or have not started."
         if commits or facts.group.type == groups.SHARE:
             return ""
+        assigned = {partition for member in facts.group.members for partition in member.partitions}
+        if assigned.isdisjoint(key for _, key, _ in await self._deliveries()):
+            return f"The members of group {group_id} have not fetched a record: the application does not poll."
         return (
-            f"The members of group {group_id} have not sent a commit, and the lag counts from the committed offsets. "
-            "Either they have read nothing, or auto-commit is off or not due yet and the application does not commit."
+            f"The members of group {group_id} have fetched records, but have not sent a commit, and the lag counts "
+            "from the committed offsets. The application does not commit, auto-commit is not due yet, or the "
+            "processing has stalled or failed."
         )
+
+    async def _deliveries(self) -> Counter[tuple[str | None, TopicPartition, int]]:
+        """Count the Fetch responses that had records, by client id, partition and fetch offset."""
+        deliveries: Counter[tuple[str | None, TopicPartition, int]] = Counter()
+        for each in await self._requests("Fetch"):
+            asked = {key: row["fetch_offset"] for key, row in _partitions(each["request"])}
+            served = (key for key, row in _partitions(each["response"] or {}, "responses") if row["records"])
+            deliveries.update((each["client_id"], key, asked[key]) for key in served if key in asked)
+        return deliveries
+
+    async def _repeated_fetches(self) -> list[str]:
+        return [
+            f"Consumer {client_id} has fetched offset {offset} of {partition_names([key])} {count} times. The "
+            "application may fail at that record, and retry it without end."
+            for (client_id, key, offset), count in (await self._deliveries()).most_common(1)
+            if count >= _REPEATS_MIN
+        ]
 
     async def _not_fetched(self) -> str:
         produced = {each.topic for each in self._entries if each.control == "produce" and not each.has_failed}
@@ -251,8 +279,8 @@ def _first_fetches(entries: Iterable[LoggedRequest]) -> Iterator[tuple[TopicPart
                 yield key, row["fetch_offset"], entry["time"]
 
 
-def _partitions(message: dict[str, Any]) -> Iterator[tuple[TopicPartition, dict[str, Any]]]:
-    for topic in message.get("topics") or ():
+def _partitions(message: dict[str, Any], field: str = "topics") -> Iterator[tuple[TopicPartition, dict[str, Any]]]:
+    for topic in message.get(field) or ():
         for row in topic["partitions"]:
             yield (topic.get("name") or topic.get("topic"), row.get("partition_index", row.get("partition"))), row
 

@@ -13,6 +13,7 @@ from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.requests.collecting import Collector, NodeLog
 from klamm.control.requests.decoding import EntryDecoder, header_of
 from klamm.control.results import RequestLog
+from klamm.faults.reach import names_group
 from klamm.kproto.apis import APIS
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN
@@ -52,6 +53,10 @@ async def requests(
 ) -> RequestLog:
     """List the logged requests that match all filters. Only the requests whose header matches are decoded."""
     api_keys = APIS.keys() if api is None else _api_keys(api)
+    if group is not None and api is not None and not any(names_group(APIS[key].name) for key in sorted(api_keys)):
+        raise ControlError(
+            BAD_ARGUMENT, f"no {api} request names a group; use client_id to select a consumer or producer"
+        )
     chosen = None if node is None else call.node(node)
     collector = _collector(call)
     # The brokers are read one after another. Without a common end, the list could have a request but lack its cause.

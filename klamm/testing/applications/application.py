@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
+from klamm.control.timeline import ENDED
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.threads import in_background
 
@@ -125,6 +126,11 @@ class Application:
         if crash is not None:
             raise crash
 
+    def explain_timeout(self, error: BaseException) -> None:
+        """Add a running command's last output to the error of a wait, because it may have logged the reason."""
+        if self.is_running and isinstance(self._launch, CommandLaunch) and (lines := self._launch.last_lines()):
+            error.add_note("\n".join([f"The last output of {self._name}:", *lines]))
+
     def _start(self) -> None:
         self._listener.note(f"{self._name} starts")
         self._launch = self._new_launch(self._on_end)
@@ -137,13 +143,20 @@ class Application:
 
     def _on_end(self, launch: Launch) -> None:
         if (error := launch.error) is not None:
-            summary = str(error) if isinstance(error, ApplicationError) else f"{type(error).__name__}: {error}"
+            first, *others = (str(error) or " ").splitlines()
+            summary = (
+                " ".join([first, *others[-1:]])
+                if isinstance(error, ApplicationError)
+                else f"{type(error).__name__}: {first}"
+            )
             self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
             error.add_note(f"This error has crashed {self._name}.")
+            if "main thread" in str(error):
+                error.add_note("A function runs on another thread. To give it the main thread, run it as a command.")
             self._crash = error
             self._listener.crashed(self)
         elif not launch.is_stopping:
-            self._listener.note(f"{self._name} has ended without an error")
+            self._listener.note(f"{self._name} {ENDED}")
 
     def _command(self, feature: str) -> CommandLaunch:
         if not isinstance(self._launch, CommandLaunch):

@@ -20,9 +20,11 @@ from klamm.system.process_tree import ProcessTree
 from klamm.system.processes import status_text
 
 OnEnd = Callable[["Launch"], None]
-_OUTPUT_CHUNKS: Final = 10_000
+_OUTPUT_CHUNKS: Final = 5000
 _CHUNK_BYTES: Final = 8192
 _SHOWN_LINES: Final = 20
+_COPIED_MAX: Final = 100_000
+"""The number of characters that are copied to the test's output. A command in a failure loop prints without end."""
 _POLL_S: Final = 0.01
 _OUTPUT_S: Final = 1.0
 """How long to wait for a command's last output. A process that has left the group may keep the pipe open."""
@@ -161,7 +163,7 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
 class CommandLaunch(Launch):
     """Runs a command, and copies its output to this process's standard output. The constructor raises OSError."""
 
-    hint = "it has ignored SIGTERM, and was killed"
+    hint = "it has not exited after SIGTERM, and was killed"
 
     def __init__(
         self, command: Sequence[str], environment: Mapping[str, str], directory: str | None, on_end: OnEnd
@@ -178,6 +180,9 @@ class CommandLaunch(Launch):
     def output(self) -> str:
         return "".join(self._chunks.copy())
 
+    def last_lines(self) -> list[str]:
+        return self.output[-_COPIED_MAX:].strip().splitlines()[-_SHOWN_LINES:]
+
     def interrupt(self) -> None:
         self.processes.terminate()
 
@@ -186,12 +191,14 @@ class CommandLaunch(Launch):
         self.processes.kill()
 
     def _copy_output(self) -> None:
-        decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        decoder, room = codecs.getincrementaldecoder("utf-8")("replace"), _COPIED_MAX
         with self.processes.output as pipe:
             while data := pipe.read1(_CHUNK_BYTES):  # type: ignore[attr-defined]
                 self._chunks.append(text := decoder.decode(data))
-                with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
-                    sys.stdout.write(text)
+                if room > 0:
+                    room -= len(text)
+                    with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
+                        sys.stdout.write(text + "\n[klamm omits the command's further output]\n" * (room <= 0))
 
     def _watch(self) -> None:
         self.result = self.processes.wait()
@@ -202,7 +209,7 @@ class CommandLaunch(Launch):
         self.processes.close()
         self._copying.join(_OUTPUT_S)
         if self.result != 0 and not was_stopping:
-            lines = self.output.splitlines()[-_SHOWN_LINES:]
+            lines = self.last_lines()
             ending = "\n".join([". Its last output:", *lines]) if lines else ", and has printed nothing"
             self.error = ApplicationError(f"the command has exited with {status_text(self.result)}{ending}")
         self._end()

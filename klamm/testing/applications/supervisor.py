@@ -113,8 +113,10 @@ class Supervisor:
             self.raise_crash()
             try:
                 return cancellation.run(wait)
-            except ClusterError:
+            except ClusterError as error:
                 if (crashed := self._waits[cancellation]) is None:
+                    for application in self._applications if isinstance(error, TimeoutError) else ():
+                        application.explain_timeout(error)
                     raise
         finally:
             self._waits.pop(cancellation)
