@@ -42,9 +42,12 @@ type Cluster struct {
 	input   io.Closer
 	closing sync.Once
 
-	mu       sync.Mutex
-	watching int    // the number of tests that run
-	rules    []rule // those that have not been checked
+	mu           sync.Mutex
+	watches      []*watch // the tests that are running
+	rules        []rule   // those that have not been checked
+	applications []*Application
+	waits        []*wait
+	isClosed     bool
 }
 
 type rule struct {
@@ -105,7 +108,7 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	spec, err := json.Marshal(options)
+	spec, err := options.spec()
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +143,7 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 			return nil, fmt.Errorf("klamm did not start: %s", cmp.Or(c.ready.Error, cause))
 		}
 	}
-	for i := range options.Faults {
+	for i := range len(options.Faults) + len(options.Rules) {
 		c.added(FaultID(i + 1))
 	}
 	return c, nil
@@ -173,45 +176,15 @@ func (c *Cluster) Nodes() []Node { return slices.Clone(c.ready.Nodes) }
 // Services returns the URLs of the HTTP services.
 func (c *Cluster) Services() Services { return c.ready.Services }
 
-// Watch is for a test that shares a cluster. At its end, it fails if a rule was added and never applied.
-// If it has failed, its log gets what the brokers saw since this call.
-func (c *Cluster) Watch(t testing.TB) {
-	t.Helper()
-	c.watch(t, time.Now().Add(-time.Millisecond))
-}
-
-func (c *Cluster) watch(t testing.TB, since time.Time) {
-	t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.watching++
-	t.Cleanup(func() {
-		t.Helper()
-		c.mu.Lock()
-		c.watching--
-		due := c.take(func(r rule) bool { return r.isOfTest && c.watching == 0 }) // else it can be another test's
-		c.mu.Unlock()
-		if err := c.check(due); err != nil && !t.Skipped() {
-			t.Error(err)
-		}
-		if !t.Failed() {
-			return
-		}
-		if report, err := c.Report(context.Background(), since); err != nil {
-			t.Log(err)
-		} else if report.Text != "" {
-			t.Logf("what klamm saw\ncluster %s\n%s", c.ready.BootstrapServers, report.Text)
-		}
-	})
-}
-
-// Close ends the cluster. It returns an error if a rule never applied, or klamm has crashed. Later calls return nil.
+// Close stops the applications and ends the cluster. Later calls return nil.
+// It returns an error if a rule never applied, a rule's control has failed, or an application or klamm has crashed.
 func (c *Cluster) Close() (err error) {
 	c.closing.Do(func() {
 		c.mu.Lock()
 		due := c.take(func(rule) bool { return true })
+		c.isClosed = true
 		c.mu.Unlock()
-		err = errors.Join(c.check(due), c.end(stopTimeout))
+		err = errors.Join(c.check(due), c.stopApplications(func(*Application) bool { return true }), c.end(stopTimeout))
 	})
 	return err
 }
@@ -228,7 +201,7 @@ func (c *Cluster) end(patience time.Duration) error {
 func (c *Cluster) added(id FaultID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rules = append(c.rules, rule{id, c.watching > 0})
+	c.rules = append(c.rules, rule{id, len(c.watches) > 0})
 }
 
 // take removes the rules that are due. The caller holds the lock.
@@ -242,11 +215,12 @@ func (c *Cluster) take(isDue func(rule) bool) (due []FaultID) {
 	return due
 }
 
-// check returns an error for the rules that never applied.
+// check returns an error for the rules that never applied, or whose control has failed.
 func (c *Cluster) check(ids []FaultID) (failures error) {
 	for _, id := range ids {
 		state, err := c.WaitForFault(context.Background(), id, 0)
-		if err == nil && state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional {
+		isMissed := state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional
+		if err == nil && (isMissed || state.Failure != "") {
 			failures = errors.Join(failures, errors.New(state.Text))
 			_, _ = c.Clear(context.Background(), id) // or it would strike the next test
 		}

@@ -14,12 +14,15 @@ import (
 
 const (
 	controlTimeout = 10 * time.Second
-	resetTimeout   = 30 * time.Second
+	longTimeout    = 30 * time.Second
 	responseTime   = 30 * time.Second // after a control's timeout
 )
 
 // AnyBroker lets klamm choose the broker to which something moves.
 const AnyBroker = -1
+
+// AllPartitions stands for every partition of a topic.
+const AllPartitions = -1
 
 // Args are the arguments of a control, with the names of the control port.
 type Args map[string]any
@@ -27,17 +30,40 @@ type Args map[string]any
 // Control runs a control by its name, and decodes its result as JSON into result, unless that is nil.
 //
 // Each control returns when its effect holds on all running nodes. Its timeout is the deadline of the context,
-// or else 10 s, and 30 s for a reset. It then returns a [ControlError] with what it saw.
+// or else 10 s, and 30 s for "reset" and "end_outage". It then returns a [ControlError] with what it saw.
+// A control that waits returns at once if an [Application] crashes.
 func (c *Cluster) Control(ctx context.Context, name string, args Args, result any) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("klamm: %s: %w", name, err)
 	}
-	timeout := controlTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = max(time.Until(deadline), 0).Round(time.Millisecond)
-	} else if name == "reset" {
-		timeout = resetTimeout
+	if name == "reset" || name == "restore" {
+		c.beforeReset()
 	}
+	send := func(ctx context.Context) error { return c.send(ctx, name, args, timeoutOf(ctx, name), result) }
+	if isWait(name, args) {
+		return c.guard(ctx, send)
+	}
+	return send(ctx)
+}
+
+// isWait reports whether a control waits for the application. With 0 hits, "wait" only reads the state of a rule.
+func isWait(name string, args Args) bool {
+	if name == "records" {
+		return args["where"] != nil || (args["count"] != nil && fmt.Sprint(args["count"]) != "0")
+	}
+	return name == "wait" && fmt.Sprint(args["hits"]) != "0"
+}
+
+func timeoutOf(ctx context.Context, control string) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return max(time.Until(deadline), 0).Round(time.Millisecond)
+	} else if control == "reset" || control == "end_outage" {
+		return longTimeout
+	}
+	return controlTimeout
+}
+
+func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time.Duration, result any) error {
 	all := Args{"timeout": timeout.Seconds()}
 	maps.Copy(all, args)
 	// The request outlives the deadline, because its response explains the timeout.
@@ -113,6 +139,61 @@ func (c *Cluster) CreateTopic(ctx context.Context, topic string, options TopicOp
 	}, nil)
 }
 
+// AddPartitions adds partitions to a topic until it has total, and returns when they accept records.
+func (c *Cluster) AddPartitions(ctx context.Context, topic string, total int) error {
+	return c.Control(ctx, "add_partitions", Args{"topic": topic, "total": total}, nil)
+}
+
+// DeleteTopic deletes a topic with its records.
+func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
+	return c.Control(ctx, "delete_topic", Args{"topic": topic}, nil)
+}
+
+// DeleteRecords deletes all records of a partition, or of [AllPartitions], as retention does.
+// It returns where the partitions begin now.
+func (c *Cluster) DeleteRecords(ctx context.Context, topic string, partition int) ([]LogStart, error) {
+	result, err := call[logStarts](ctx, c, "delete_records", Args{"topic": topic, "partition": unless(partition, AllPartitions)})
+	return result.Partitions, err
+}
+
+// DeleteRecordsBefore is DeleteRecords, but keeps the records from an offset on.
+func (c *Cluster) DeleteRecordsBefore(ctx context.Context, topic string, partition int, offset int64) ([]LogStart, error) {
+	result, err := call[logStarts](ctx, c, "delete_records", Args{
+		"topic": topic, "partition": unless(partition, AllPartitions), "before": offset,
+	})
+	return result.Partitions, err
+}
+
+// EndTransaction commits or aborts an open transaction, such as one of [Cluster.ProduceWith] or of a killed application.
+func (c *Cluster) EndTransaction(ctx context.Context, transactionalID string, commit bool) error {
+	return c.Control(ctx, "end_transaction", Args{"transactional_id": transactionalID, "commit": commit}, nil)
+}
+
+// Seek sets the committed offsets of a group that has no members, in one topic, or for "" in all of the group's topics.
+func (c *Cluster) Seek(ctx context.Context, group, topic string, to Position) (GroupOffsets, error) {
+	return c.SeekPartition(ctx, group, topic, AllPartitions, to)
+}
+
+// SeekPartition is Seek for one partition.
+func (c *Cluster) SeekPartition(ctx context.Context, group, topic string, partition int, to Position) (GroupOffsets, error) {
+	return call[GroupOffsets](ctx, c, "seek", Args{
+		"group": group, "topic": unless(topic, ""), "partition": unless(partition, AllPartitions), "to": to,
+	})
+}
+
+// Offsets returns a group's committed offsets and lag in one topic, or for "" in all topics that it reads.
+func (c *Cluster) Offsets(ctx context.Context, group, topic string) (GroupOffsets, error) {
+	return call[GroupOffsets](ctx, c, "offsets", Args{"group": group, "topic": unless(topic, "")})
+}
+
+// Requests returns what clients have sent since the last reset, and what they got back, oldest first.
+func (c *Cluster) Requests(ctx context.Context, query RequestQuery) (RequestLog, error) {
+	return call[RequestLog](ctx, c, "requests", Args{
+		"api": unless(query.API, ""), "topic": unless(query.Topic, ""), "group": unless(query.Group, ""),
+		"client_id": unless(query.ClientID, ""), "node": unless(query.Node, 0), "since": millis(query.Since),
+	})
+}
+
 // WaitForGroup waits until a group is stable with so many members, and reads all its partitions.
 func (c *Cluster) WaitForGroup(ctx context.Context, group string, members int) (Group, error) {
 	return call[Group](ctx, c, "wait", Args{"group": group, "members": members})
@@ -163,21 +244,26 @@ func (c *Cluster) Events(ctx context.Context, group string) ([]Event, error) {
 	return call[[]Event](ctx, c, "events", Args{"group": unless(group, "")})
 }
 
-// Report returns what the brokers have seen since a time, or since the last reset if that is later.
+// Report explains a failed test. It omits what happened before a time; only its timeline goes back beyond a reset.
 func (c *Cluster) Report(ctx context.Context, since time.Time) (Report, error) {
 	return call[Report](ctx, c, "report", Args{"since": max(since.UnixMilli(), 0)})
 }
 
-// Fault adds a rule. If it never applies and is not optional, the test or [Cluster.Close] fails.
+// Note adds a line to the report's timeline.
+func (c *Cluster) Note(ctx context.Context, text string) error {
+	return c.NoteWith(ctx, text, NoteOptions{})
+}
+
+// NoteWith is Note with options.
+func (c *Cluster) NoteWith(ctx context.Context, text string, options NoteOptions) error {
+	return c.Control(ctx, "note", Args{"text": text, "is_cause": options.IsCause, "topic": unless(options.Topic, "")}, nil)
+}
+
+// Fault adds a rule. The test or [Cluster.Close] fails if the rule never applies and is not optional,
+// or if its control fails.
 func (c *Cluster) Fault(ctx context.Context, rule Rule) (FaultID, error) {
-	keys, err := json.Marshal(rule)
+	args, err := rule.args()
 	if err != nil {
-		return 0, err
-	}
-	args := Args{"ms": unless(float64(rule.Delay)/float64(time.Millisecond), 0)}
-	decoder := json.NewDecoder(bytes.NewReader(keys))
-	decoder.UseNumber()
-	if err := decoder.Decode(&args); err != nil {
 		return 0, err
 	}
 	result, err := call[RuleState](ctx, c, "fault", args)
@@ -253,9 +339,37 @@ func (c *Cluster) node(ctx context.Context, id int, do string) error {
 	return c.Control(ctx, "node", Args{"id": id, "do": do}, nil)
 }
 
+// Outage kills all nodes at once, and returns their ids. They keep their data and ports.
+func (c *Cluster) Outage(ctx context.Context) (nodes []int, err error) {
+	result, err := call[struct{ Nodes []int }](ctx, c, "outage", nil)
+	return result.Nodes, err
+}
+
+// EndOutage starts all nodes that are not running, and returns their ids when every partition has a leader again.
+func (c *Cluster) EndOutage(ctx context.Context) (nodes []int, err error) {
+	result, err := call[struct{ Nodes []int }](ctx, c, "end_outage", nil)
+	return result.Nodes, err
+}
+
+// ExpireSessions expires the SASL sessions whose user and client id match patterns such as "*", and counts them.
+func (c *Cluster) ExpireSessions(ctx context.Context, user, clientID string) (sessions int, err error) {
+	result, err := call[Expired](ctx, c, "expire_sessions", Args{"user": user, "client_id": clientID})
+	return result.Sessions, err
+}
+
+// ExpireTokens expires the OAuth and delegation tokens of the users that match a pattern such as "*", and their sessions.
+func (c *Cluster) ExpireTokens(ctx context.Context, user string) (Expired, error) {
+	return call[Expired](ctx, c, "expire_tokens", Args{"user": user})
+}
+
 // Advance makes all that exists now older. Members that are alive stay in their groups.
 func (c *Cluster) Advance(ctx context.Context, by time.Duration) (Aged, error) {
 	return call[Aged](ctx, c, "advance", Args{"by": by.Seconds()})
+}
+
+// AdvanceWithDetails is Advance, but also counts the committed offsets that have expired.
+func (c *Cluster) AdvanceWithDetails(ctx context.Context, by time.Duration) (AgedDetails, error) {
+	return call[AgedDetails](ctx, c, "advance", Args{"by": by.Seconds(), "details": true})
 }
 
 // Snapshot remembers the state of the cluster.

@@ -114,6 +114,7 @@ type recorder struct {
 	log      string
 	failed   bool
 	cleanups []func()
+	isOver   bool
 }
 
 func (r *recorder) Cleanup(f func())                { r.cleanups = append(r.cleanups, f) }
@@ -121,7 +122,17 @@ func (r *recorder) Failed() bool                    { return r.failed }
 func (r *recorder) Error(args ...any)               { r.failed, r.log = true, r.log+fmt.Sprintln(args...) }
 func (r *recorder) Logf(format string, args ...any) { r.log += fmt.Sprintf(format, args...) }
 
+// Context is canceled during the cleanup functions, as since Go 1.24.
+func (r *recorder) Context() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	if r.TB.Cleanup(cancel); r.isOver {
+		cancel()
+	}
+	return ctx
+}
+
 func (r *recorder) end() string {
+	r.isOver = true
 	for i := len(r.cleanups) - 1; i >= 0; i-- {
 		r.cleanups[i]()
 	}
@@ -172,19 +183,27 @@ func TestAStartThatFailsNamesTheCause(t *testing.T) {
 	contains(t, failure(klamm.Options{StartTimeout: 50 * time.Millisecond}), "not ready in time")
 }
 
-func TestTheClusterEndsWithATestThatIsKilled(t *testing.T) {
+func TestTheClusterAndItsApplicationsEndWithATestThatIsKilled(t *testing.T) {
 	if os.Getenv("IS_KILLED") != "" {
-		klamm.Start(t)
+		command := klamm.Command{Args: []string{"sh", "-c", `sleep 300 >"$HELD" & wait`}}
+		must(klamm.Start(t).RunCommand(command))
 		fmt.Fprintln(os.Stderr, "ready")
 		time.Sleep(time.Hour)
 	}
 	t.Parallel()
 	child := exec.Command(os.Args[0], "-test.run="+t.Name())
-	child.Env = append(os.Environ(), "IS_KILLED=1")
+	held := filepath.Join(t.TempDir(), "held")
+	ok(exec.Command("mkfifo", held).Run())
+	child.Env = append(os.Environ(), "IS_KILLED=1", "HELD="+held)
 	output := bufio.NewReader(must(child.StderrPipe()))
 	ok(child.Start())
 	equal(t, must(output.ReadString('\n')), "ready\n")
+	pipe := must(os.Open(held))
+	defer pipe.Close()
 	ok(child.Process.Kill())
+	killed := time.Now()
+	must(io.ReadAll(pipe)) // this waits until the application's child has ended
+	equal(t, time.Since(killed) < time.Minute, true)
 	must(io.ReadAll(output)) // klamm has the same standard error, so this waits for its end
 	contains(t, child.Wait(), "killed")
 }

@@ -1,6 +1,9 @@
 package klamm
 
 import (
+	"bytes"
+	"encoding/json"
+	"errors"
 	"strconv"
 	"time"
 )
@@ -12,8 +15,12 @@ type Options struct {
 	Controllers int `json:"controllers,omitempty"`
 	// Topics exist from the start, such as "orders:6".
 	Topics []string `json:"topics,omitempty"`
+	// DeclaredTopics exist from the start too, and can have settings and records.
+	DeclaredTopics []Topic `json:"-"`
 	// Seed names a file with topics, schemas and records for the start.
 	Seed string `json:"seed,omitempty"`
+	// SeedData is the content of such a file, instead of Seed.
+	SeedData *Seed `json:"-"`
 	// Settings are Kafka's settings of a broker, such as "num.partitions".
 	Settings   map[string]string `json:"settings,omitempty"`
 	ConfigFile string            `json:"config_file,omitempty"`
@@ -42,11 +49,75 @@ type Options struct {
 	APIVersions string `json:"api_versions,omitempty"`
 	// Faults are rules such as "api=Produce,nth=2,do=lose_response". Their ids are 1, 2, and so on.
 	Faults []string `json:"faults,omitempty"`
+	// Rules are further rules for the start, whose ids follow those of Faults. By default, their hits have no limit.
+	Rules []Rule `json:"-"`
 	// Control is a port or "host:port" for the controls of other programs. The methods of Cluster do not need it.
 	Control string `json:"control,omitempty"`
 
 	// StartTimeout is two minutes by default.
 	StartTimeout time.Duration `json:"-"`
+}
+
+// spec returns the line that "klamm embed" reads.
+func (o Options) spec() ([]byte, error) {
+	spec := struct {
+		Options
+		Topics []any `json:"topics,omitempty"`
+		Faults []any `json:"faults,omitempty"`
+		Seed   any   `json:"seed,omitempty"`
+	}{Options: o, Seed: unless(o.Seed, "")}
+	if o.SeedData != nil {
+		if o.Seed != "" {
+			return nil, errors.New("klamm: Seed cannot be combined with SeedData: remove one of them")
+		}
+		spec.Seed = o.SeedData
+	}
+	for _, topic := range o.Topics {
+		spec.Topics = append(spec.Topics, topic)
+	}
+	for _, topic := range o.DeclaredTopics {
+		spec.Topics = append(spec.Topics, topic)
+	}
+	for _, text := range o.Faults {
+		spec.Faults = append(spec.Faults, text)
+	}
+	for _, rule := range o.Rules {
+		args, err := rule.args()
+		if err != nil {
+			return nil, err
+		}
+		spec.Faults = append(spec.Faults, args)
+	}
+	return json.Marshal(spec)
+}
+
+// A Seed has the topics, schemas and records that a cluster starts with. A reset creates them again.
+type Seed struct {
+	Topics  []Topic      `json:"topics,omitempty"`
+	Schemas []SeedSchema `json:"schemas,omitempty"`
+}
+
+// A Topic exists from the start. Fields with the zero value get the cluster's defaults.
+type Topic struct {
+	Name              string            `json:"name"`
+	Partitions        int               `json:"partitions,omitempty"`
+	ReplicationFactor int               `json:"replication_factor,omitempty"`
+	Config            map[string]string `json:"config,omitempty"`
+	Records           []Message         `json:"records,omitempty"`
+	// KeySchema and ValueSchema are the defaults for the records, such as "latest".
+	KeySchema   any `json:"key_schema,omitempty"`
+	ValueSchema any `json:"value_schema,omitempty"`
+}
+
+// A SeedSchema is registered at the start. It needs either Schema, which is the schema's text, or File.
+type SeedSchema struct {
+	Subject string `json:"subject"`
+	Schema  string `json:"schema,omitempty"`
+	File    string `json:"file,omitempty"`
+	// Type is "AVRO", "PROTOBUF" or "JSON". The default follows the extension of File, and is otherwise "AVRO".
+	Type string `json:"type,omitempty"`
+	// References have the keys "name", "subject" and "version", as in the Schema Registry API.
+	References []Args `json:"references,omitempty"`
 }
 
 // A ServicePort switches an HTTP service on, unless it is 0.
@@ -78,7 +149,8 @@ type Rule struct {
 	Node            string `json:"node,omitempty"`
 	Connection      string `json:"connection,omitempty"`
 	Nth             string `json:"nth,omitempty"`
-	// Times limits the hits, or is [Unlimited]. By default it is 1, unless the rule has Nth or only counts.
+	// Times limits the hits, or is [Unlimited]. By default it is 1, unless the rule has Nth or Follower,
+	// or only counts.
 	Times       Limit   `json:"times,omitempty"`
 	Probability float64 `json:"probability,omitempty"`
 	Seed        int     `json:"seed,omitempty"`
@@ -95,6 +167,33 @@ type Rule struct {
 	Name      string        `json:"name,omitempty"`
 	// Optional keeps the test from failing if the rule never applies.
 	Optional bool `json:"optional,omitempty"`
+	// Follower selects the replica fetches of these brokers, such as "2" or "*", instead of client requests.
+	Follower string `json:"follower,omitempty"`
+	// Method and Path select HTTP requests if API is "SchemaRegistry". Error is then a status such as "503".
+	Method string `json:"method,omitempty"`
+	Path   string `json:"path,omitempty"`
+	// Control is the control for the action [Run]: a string such as "expel billing",
+	// or Args{"name": "expel", "group": "billing"}.
+	Control any `json:"control,omitempty"`
+}
+
+// args returns the rule as the arguments of the control "fault".
+func (r Rule) args() (Args, error) {
+	switch control := r.Control.(type) {
+	case Args:
+		r.Control = withData(control)
+	case map[string]any:
+		r.Control = withData(control)
+	}
+	keys, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	args := Args{"ms": unless(float64(r.Delay)/float64(time.Millisecond), 0)}
+	decoder := json.NewDecoder(bytes.NewReader(keys))
+	decoder.UseNumber()
+	err = decoder.Decode(&args)
+	return args, err
 }
 
 // An Action is what a [Rule] does.
@@ -113,6 +212,7 @@ const (
 	Cut          Action = "cut"      // Bytes
 	Garble       Action = "garble"   // Bytes
 	Throttle     Action = "throttle" // BytesPerS
+	Run          Action = "run"      // Control
 )
 
 // A Limit is the most hits that a [Rule] can have.
@@ -134,4 +234,38 @@ type TopicOptions struct {
 	Partitions        int
 	ReplicationFactor int
 	Config            map[string]string
+}
+
+// A Position is a place in a partition, for [Cluster.Seek].
+type Position string
+
+// The start and the end of a partition.
+const (
+	Earliest Position = "earliest"
+	Latest   Position = "latest"
+)
+
+// AtOffset returns the position of an offset, which may lie outside the log.
+func AtOffset(offset int64) Position { return Position(strconv.FormatInt(offset, 10)) }
+
+// AtTime returns the position of the first record whose timestamp is not before a time.
+func AtTime(moment time.Time) Position {
+	return Position(moment.UTC().Format("2006-01-02T15:04:05.000Z"))
+}
+
+// A RequestQuery selects the requests of [Cluster.Requests]. The zero value selects all.
+type RequestQuery struct {
+	// These fields are names or patterns, such as "Produce" or "*Commit". API can have several, with "|" between them.
+	API, Topic, Group, ClientID string
+	// Node is the id of a broker.
+	Node  int
+	Since time.Time
+}
+
+// NoteOptions are the options of [Cluster.NoteWith].
+type NoteOptions struct {
+	// IsCause also lists the line among the likely causes of a failure.
+	IsCause bool
+	// Topic names a topic whose records the test has waited for in vain. The report then looks for the reason.
+	Topic string
 }

@@ -34,7 +34,7 @@ type Header struct {
 }
 
 // A DecodedRecord has the content of its key and value as JSON.
-// Without a schema that is a string, {"base64": ...} or null, which [Bytes] reads.
+// A key or value that was not decoded is a string, {"base64": ...} or null, which [Bytes] reads.
 type DecodedRecord struct {
 	Topic       string
 	Partition   int
@@ -44,7 +44,7 @@ type DecodedRecord struct {
 	Headers     []Header
 	KeySchema   *Schema `json:"key_schema"`
 	ValueSchema *Schema `json:"value_schema"`
-	// Error says why a key or value that names a schema is not decoded.
+	// Error says why a key or value is not decoded, although it names a schema or should be JSON.
 	Error string
 }
 
@@ -104,6 +104,33 @@ type Report struct {
 	Errors, Events, Warnings []ReportLine
 	Faults                   []RuleState
 	Text                     string
+	// Causes are the likely causes of a failure.
+	Causes   []string
+	Timeline []TimelineEntry
+	Topics   []TopicSummary
+	Groups   []GroupSummary
+}
+
+// A TimelineEntry is a line of a report's timeline. Kind is "control", "fault", "group" or "note".
+type TimelineEntry struct {
+	Time       Millis
+	Kind, Text string
+}
+
+// A TopicSummary counts a topic's partitions and committed records.
+type TopicSummary struct {
+	Topic      string
+	Partitions int
+	Records    int64
+	// IsAutomatic says whether the topic was created because a client has used it.
+	IsAutomatic bool `json:"is_automatic"`
+}
+
+// A GroupSummary has a group's offsets, its state such as "Stable", and its number of members.
+type GroupSummary struct {
+	GroupOffsets
+	State   string
+	Members int
 }
 
 // A ReportLine is a request with errors, an event of a group, or a warning.
@@ -123,6 +150,8 @@ type RuleState struct {
 	IsOptional      bool `json:"is_optional"`
 	Saw             []string
 	Text            string
+	// Failure is the error of the control that the rule has run, or empty.
+	Failure string
 }
 
 // Aged has the effects of [Cluster.Advance].
@@ -133,5 +162,86 @@ type Aged struct {
 	DeletedRecords      int `json:"deleted_records"`
 }
 
+// AgedDetails has the effects of [Cluster.AdvanceWithDetails].
+type AgedDetails struct {
+	Aged
+	ExpiredOffsets int `json:"expired_offsets"`
+}
+
 // A SnapshotID identifies a state that a cluster can return to.
 type SnapshotID int
+
+// Produced has the written records, in the order given. TransactionalID is empty if there was no transaction.
+type Produced struct {
+	Records         []WrittenRecord
+	TransactionalID string `json:"transactional_id"`
+}
+
+// A WrittenRecord says where a record was written.
+type WrittenRecord struct {
+	Partition int
+	Offset    int64
+	Timestamp Millis
+}
+
+// A LogStart is the first offset that a partition still has.
+type LogStart struct {
+	Partition int
+	Offset    int64
+}
+
+type logStarts struct{ Partitions []LogStart }
+
+// GroupOffsets has a group's committed offsets, and the number of records that follow them.
+type GroupOffsets struct {
+	Group      string
+	Lag        int64
+	Partitions []PartitionOffset
+}
+
+// A PartitionOffset is a group's position in one partition.
+type PartitionOffset struct {
+	Topic     string
+	Partition int
+	// Offset is the committed offset, or -1 if there is none.
+	Offset int64
+	Lag    int64
+	// End is the offset that the partition's next record will get.
+	End int64
+}
+
+// UnmarshalJSON reads a null offset as -1.
+func (p *PartitionOffset) UnmarshalJSON(data []byte) error {
+	type fields PartitionOffset
+	p.Offset = -1
+	return json.Unmarshal(data, (*fields)(p))
+}
+
+// A RequestLog lists requests, oldest first. Dropped counts older ones that may have matched, but are no longer kept.
+type RequestLog struct {
+	Requests []LoggedRequest
+	Dropped  int
+}
+
+// A LoggedRequest is a client's request, with its response.
+type LoggedRequest struct {
+	// Time and ResponseTime are in milliseconds since 1970, with fractions. ResponseTime is 0 without a response.
+	Time             float64
+	ResponseTime     float64 `json:"response_time"`
+	Node, Connection int
+	ClientID         string `json:"client_id"`
+	API              string
+	Version          int
+	Topics, Groups   []string
+	// Errors has the names of the response's error codes.
+	Errors []string
+	// Request and Response have the fields of Kafka's protocol in snake case, with numbers as float64.
+	// Response is nil if none has been sent.
+	Request, Response map[string]any
+}
+
+// Expired counts what [Cluster.ExpireTokens] has expired. OAuth tokens cannot be counted.
+type Expired struct {
+	Sessions         int
+	DelegationTokens int `json:"delegation_tokens"`
+}

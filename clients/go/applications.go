@@ -1,0 +1,301 @@
+package klamm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// An Application is the program under test, as [Cluster.Run] or [Cluster.RunCommand] has started it.
+// It is stopped with the test that has started it, or else with its cluster.
+//
+// Its crash is returned once: by the current or next wait, or else by Stop or Wait. A crash that nothing has
+// returned fails the test.
+type Application struct {
+	cluster  *Cluster
+	name     string
+	isOfTest bool
+	// begin starts a launch. The function that it returns blocks until the launch ends, and returns its crash.
+	begin      func(*launch) (func() error, error)
+	current    atomic.Pointer[launch]
+	restarting sync.Mutex
+	crash      error // until it has been returned; guarded by the cluster's lock
+}
+
+// A launch is one run of an application.
+type launch struct {
+	interrupt  func()
+	process    *process // nil for a function
+	isStopping atomic.Bool
+	ended      chan struct{}
+}
+
+// A wait is a running control that a crash must end.
+type wait struct {
+	cancel context.CancelFunc
+	crash  error
+}
+
+// Run runs a function in a goroutine, and cancels its context to stop it.
+// If the function panics or returns an error, other than that cancellation, the application has crashed.
+//
+//	cluster.Run(func(ctx context.Context) error { return billing.Serve(ctx, cluster.BootstrapServers()) })
+func (c *Cluster) Run(function func(context.Context) error) *Application {
+	name := path.Base(runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name())
+	a := c.newApplication(strings.TrimSuffix(name, "-fm"), func(l *launch) (func() error, error) {
+		ctx, cancel := context.WithCancel(context.Background())
+		l.interrupt = cancel
+		return func() error {
+			defer cancel()
+			err := callFunction(ctx, function)
+			if l.isStopping.Load() && errors.Is(err, context.Canceled) {
+				return nil
+			}
+			return err
+		}, nil
+	})
+	if a.crashWith(a.start()); a.current.Load() == nil { // the cluster is closed
+		never := &launch{ended: make(chan struct{})}
+		close(never.ended)
+		a.current.Store(never)
+	}
+	return a
+}
+
+// callFunction returns the function's error, or an error for its panic.
+func callFunction(ctx context.Context, function func(context.Context) error) error {
+	result := make(chan error)
+	go func() {
+		err := errors.New("it has called runtime.Goexit, for example through t.Fatal")
+		defer func() {
+			if value := recover(); value != nil {
+				cause, isError := value.(error)
+				if !isError {
+					cause = fmt.Errorf("%v", value)
+				}
+				err = fmt.Errorf("panic: %w\n%s", cause, debug.Stack())
+			}
+			result <- err
+		}()
+		err = function(ctx)
+	}()
+	return <-result
+}
+
+func (c *Cluster) newApplication(name string, begin func(*launch) (func() error, error)) *Application {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return &Application{cluster: c, name: "the application " + name, isOfTest: len(c.watches) > 0, begin: begin}
+}
+
+func (a *Application) start() error {
+	c, l := a.cluster, &launch{ended: make(chan struct{})}
+	a.note(a.name+" starts", false)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isClosed {
+		return fmt.Errorf("klamm: cannot start %s: the cluster is closed", a.name)
+	}
+	await, err := a.begin(l)
+	if err != nil {
+		return err
+	}
+	a.current.Store(l)
+	if !slices.Contains(c.applications, a) {
+		c.applications = append(c.applications, a)
+	}
+	go func() {
+		defer close(l.ended)
+		if err := await(); err != nil {
+			summary, rest, _ := strings.Cut(err.Error(), "\n")
+			if l.process != nil && rest != "" {
+				summary += " " + rest[strings.LastIndex(rest, "\n")+1:]
+			}
+			a.note(fmt.Sprintf("T%s has crashed: %s", a.name[1:], summary), true)
+			a.crashWith(fmt.Errorf("klamm: %s has crashed: %w", a.name, err))
+		} else if !l.isStopping.Load() {
+			a.note(a.name+" has ended without an error", false)
+		}
+	}()
+	return nil
+}
+
+// crashWith gives an error to the running waits, or keeps it if there are none. It ignores nil.
+func (a *Application) crashWith(err error) {
+	if err == nil {
+		return
+	}
+	c := a.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.waits) == 0 {
+		a.crash = err
+	}
+	for _, w := range c.waits {
+		w.crash = errors.Join(w.crash, err)
+		w.cancel()
+	}
+}
+
+func (a *Application) takeCrash() error {
+	a.cluster.mu.Lock()
+	defer a.cluster.mu.Unlock()
+	crash := a.crash
+	a.crash = nil
+	return crash
+}
+
+func (a *Application) note(text string, isCause bool) {
+	_ = a.cluster.NoteWith(context.Background(), text, NoteOptions{IsCause: isCause}) // the cluster may have stopped
+}
+
+// IsRunning reports whether the application is running.
+func (a *Application) IsRunning() bool {
+	select {
+	case <-a.current.Load().ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// Stop cancels a function's context, or sends SIGTERM to a command and its children, and waits until they have ended.
+// It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
+func (a *Application) Stop(ctx context.Context) error {
+	l := a.current.Load()
+	if a.IsRunning() && l.isStopping.CompareAndSwap(false, true) {
+		a.note("the test stops "+a.name, false)
+		l.interrupt()
+	}
+	if err := l.await(ctx); err != nil {
+		hint := "it must return when its context is canceled"
+		if l.process != nil {
+			hint, _ = "it has not exited after SIGTERM, and was killed", a.Kill()
+		}
+		return fmt.Errorf("klamm: %s did not stop in time: %s: %w", a.name, hint, err)
+	}
+	return a.takeCrash()
+}
+
+// Kill sends SIGKILL to a command and its children, and waits until they have ended. A function cannot be killed.
+func (a *Application) Kill() error {
+	l := a.current.Load()
+	if l.process == nil {
+		return fmt.Errorf("klamm: Kill needs a command, but %s is a function in the test's process", a.name)
+	}
+	if a.IsRunning() {
+		l.isStopping.Store(true)
+		l.process.kill()
+		<-l.ended
+		a.note("the test has killed "+a.name, false)
+	}
+	return nil
+}
+
+// Restart stops the application if it is running, and starts it again.
+func (a *Application) Restart(ctx context.Context) error {
+	a.restarting.Lock()
+	defer a.restarting.Unlock()
+	if err := a.Stop(ctx); err != nil {
+		return err
+	}
+	return a.start()
+}
+
+// Wait waits until the application ends by itself, and returns its crash.
+// It waits until the context's deadline, or else for 10 s.
+func (a *Application) Wait(ctx context.Context) error {
+	if err := a.current.Load().await(ctx); err != nil {
+		return fmt.Errorf("klamm: %s is still running: %w", a.name, err)
+	}
+	return a.takeCrash()
+}
+
+// await blocks until the launch has ended, or returns the reason why it has given up.
+func (l *launch) await(ctx context.Context) error {
+	select {
+	case <-l.ended:
+		return nil
+	default:
+	}
+	timer := time.NewTimer(timeoutOf(ctx, ""))
+	defer timer.Stop()
+	select {
+	case <-l.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-timer.C:
+		return context.DeadlineExceeded
+	}
+}
+
+// guard runs a wait. If an application has crashed, or crashes meanwhile, it returns that crash instead.
+func (c *Cluster) guard(ctx context.Context, run func(context.Context) error) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	w := &wait{cancel: cancel}
+	c.mu.Lock()
+	crashes := c.takeCrashes()
+	if crashes == nil {
+		c.waits = append(c.waits, w)
+	}
+	c.mu.Unlock()
+	if crashes != nil {
+		return crashes
+	}
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.waits = slices.DeleteFunc(c.waits, func(other *wait) bool { return other == w })
+		if w.crash != nil {
+			err = w.crash
+		} else if failure := (*ControlError)(nil); errors.As(err, &failure) && failure.Status == http.StatusRequestTimeout {
+			failure.Message += c.lastOutputs()
+		}
+	}()
+	return run(ctx)
+}
+
+// lastOutputs returns the last lines of the running commands, which may explain a timeout. The caller holds the lock.
+func (c *Cluster) lastOutputs() (text string) {
+	for _, a := range c.applications {
+		if p := a.current.Load().process; p != nil && a.IsRunning() && p.lastLines() != "" {
+			text += fmt.Sprintf("\nThe last output of %s:\n%s", a.name, p.lastLines())
+		}
+	}
+	return text
+}
+
+// takeCrashes returns the crashes that nothing has returned yet. The caller holds the lock.
+func (c *Cluster) takeCrashes() (crashes error) {
+	for _, a := range c.applications {
+		crashes, a.crash = errors.Join(crashes, a.crash), nil
+	}
+	return crashes
+}
+
+// stopApplications stops the applications that are due, latest first, and returns the crashes of all applications.
+func (c *Cluster) stopApplications(isDue func(*Application) bool) error {
+	c.mu.Lock()
+	all, failures := slices.Clone(c.applications), c.takeCrashes()
+	c.applications = slices.DeleteFunc(c.applications, isDue)
+	c.mu.Unlock()
+	slices.Reverse(all)
+	for _, a := range all {
+		if isDue(a) {
+			failures = errors.Join(failures, a.Stop(context.Background()))
+		}
+	}
+	return failures
+}

@@ -1,0 +1,184 @@
+package klamm
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	outputMax = 4 << 20 // bytes
+	// copiedMax limits what is copied to the test's output, because a command in a failure loop prints without end.
+	copiedMax  = 100_000
+	shownLines = 20
+	// outputTime limits the wait for the last output, because a process that has left the group may keep the pipe open.
+	outputTime = time.Second
+)
+
+// A Command is a program for [Cluster.RunCommand]. In Args and Env, {bootstrap_servers} stands for the brokers' addresses.
+type Command struct {
+	// Args has the program and its arguments. No shell is involved.
+	Args []string
+	// Env has variables in addition to the test's environment.
+	Env map[string]string
+	// Dir is the working directory.
+	Dir string
+}
+
+// RunCommand runs a program, and copies its output to the test's standard output. An exit status other than 0 is a crash.
+//
+// The program gets the brokers' addresses in KAFKA_BOOTSTRAP_SERVERS, SPRING_KAFKA_BOOTSTRAP_SERVERS and
+// KLAMM_BOOTSTRAP_SERVER, and the registry's URL in SCHEMA_REGISTRY_URL and SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL.
+//
+//	billing, err := cluster.RunCommand(klamm.Command{Args: []string{"./billing", "-brokers={bootstrap_servers}"}})
+func (c *Cluster) RunCommand(command Command) (*Application, error) {
+	if len(command.Args) == 0 {
+		return nil, errors.New("klamm: RunCommand needs a program in Args")
+	}
+	servers := c.ready.BootstrapServers
+	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
+	var words []string
+	for _, word := range command.Args {
+		words = append(words, fill(word))
+	}
+	variables := []string{"KAFKA_BOOTSTRAP_SERVERS=" + servers, "SPRING_KAFKA_BOOTSTRAP_SERVERS=" + servers, "KLAMM_BOOTSTRAP_SERVER=" + servers}
+	if registry, _, _ := strings.Cut(c.ready.Registry, ","); registry != "" {
+		variables = append(variables, "SCHEMA_REGISTRY_URL="+registry, "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL="+registry)
+	}
+	for name, value := range command.Env {
+		variables = append(variables, name+"="+fill(value))
+	}
+	shown, _, _ := strings.Cut(strings.Join(append([]string{filepath.Base(words[0])}, words[1:]...), " "), "\n")
+	a := c.newApplication(fmt.Sprintf("`%.100s`", shown), func(l *launch) (func() error, error) {
+		cmd := exec.Command(words[0], words[1:]...)
+		cmd.Dir = command.Dir
+		cmd.Env = append(append([]string{"PYTHONUNBUFFERED=1"}, cmd.Environ()...), variables...) // the last one counts
+		p, err := startProcess(cmd)
+		if err != nil {
+			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
+		}
+		l.process, l.interrupt = p, p.tree.terminate
+		return func() error { return p.await(&l.isStopping) }, nil
+	})
+	if err := a.start(); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Output returns what a command has printed since its latest start, on standard output and standard error.
+// It is empty for a function.
+func (a *Application) Output() string {
+	if p := a.current.Load().process; p != nil {
+		return p.printed()
+	}
+	return ""
+}
+
+// PID returns the process id of a command's latest start, or 0 for a function.
+func (a *Application) PID() int {
+	if p := a.current.Load().process; p != nil {
+		return p.cmd.Process.Pid
+	}
+	return 0
+}
+
+// A process is one run of a command.
+type process struct {
+	cmd      *exec.Cmd
+	tree     *processTree
+	isKilled atomic.Bool
+	copied   chan struct{} // closed when the output has ended
+
+	mu     sync.Mutex
+	output []byte
+}
+
+func startProcess(cmd *exec.Cmd) (*process, error) {
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer writer.Close()
+	cmd.Stdout, cmd.Stderr = writer, writer
+	tree, err := startTree(cmd)
+	if err != nil {
+		_ = reader.Close()
+		return nil, err
+	}
+	p := &process{cmd: cmd, tree: tree, copied: make(chan struct{})}
+	go p.copyOutput(reader)
+	return p, nil
+}
+
+func (p *process) copyOutput(pipe *os.File) {
+	defer close(p.copied)
+	defer pipe.Close()
+	for chunk, room := make([]byte, 8192), copiedMax; ; {
+		size, err := pipe.Read(chunk)
+		if err != nil {
+			return
+		}
+		p.mu.Lock()
+		p.output = append(p.output, chunk[:size]...)
+		p.output = p.output[max(len(p.output)-outputMax, 0):]
+		p.mu.Unlock()
+		if room > 0 {
+			_, _ = os.Stdout.Write(chunk[:size])
+			if room -= size; room <= 0 {
+				fmt.Println("\n[klamm omits the command's further output]")
+			}
+		}
+	}
+}
+
+func (p *process) printed() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return string(p.output)
+}
+
+func (p *process) kill() {
+	p.isKilled.Store(true)
+	p.tree.kill()
+}
+
+// await blocks until the command has exited, kills the processes that it has left, and returns its crash.
+func (p *process) await(isStopping *atomic.Bool) error {
+	err := p.cmd.Wait()
+	wasStopping := isStopping.Load()
+	// A wrapper script may exit before the application has shut down. The output ends when both have.
+	for wasStopping && !p.isKilled.Load() && p.tree.hasProcesses() && !p.awaitOutput(pollInterval) {
+	}
+	p.tree.close()
+	p.awaitOutput(outputTime)
+	if err == nil || wasStopping {
+		return nil
+	}
+	if last := p.lastLines(); last != "" {
+		return fmt.Errorf("the command has ended with %w. Its last output:\n%s", err, last)
+	}
+	return fmt.Errorf("the command has ended with %w, and has printed nothing", err)
+}
+
+func (p *process) lastLines() string {
+	output := p.printed()
+	lines := strings.Split(strings.TrimSpace(output[max(len(output)-copiedMax, 0):]), "\n")
+	return strings.Join(lines[max(len(lines)-shownLines, 0):], "\n")
+}
+
+// awaitOutput reports whether the output has ended within the limit.
+func (p *process) awaitOutput(limit time.Duration) bool {
+	select {
+	case <-p.copied:
+		return true
+	case <-time.After(limit):
+		return false
+	}
+}

@@ -1,0 +1,287 @@
+package klamm
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"time"
+	"unicode/utf8"
+)
+
+const pollInterval = 20 * time.Millisecond
+
+// A Message is a record to write.
+//
+// As Key or Value, a []byte or string is written as it is, nil is null, and anything else is written as JSON.
+type Message struct {
+	Key, Value any
+	Headers    []Header
+	// Partition comes from [Partition]. By default, the key selects the partition as in the Java client.
+	Partition *int
+	// Timestamp is the current time by default.
+	Timestamp time.Time
+	// KeySchema and ValueSchema select a schema of the Schema Registry: "latest", a subject, an id, or a selector such
+	// as Args{"subject": "shop", "version": 2}.
+	KeySchema, ValueSchema any
+}
+
+// MarshalJSON writes the form that klamm reads.
+func (m Message) MarshalJSON() ([]byte, error) {
+	fields := Args{
+		"key": data(m.Key), "value": data(m.Value), "headers": data(m.Headers), "partition": m.Partition,
+		"timestamp": millis(m.Timestamp), "key_schema": m.KeySchema, "value_schema": m.ValueSchema,
+	}
+	maps.DeleteFunc(fields, func(_ string, field any) bool { return field == nil || field == (*int)(nil) })
+	return json.Marshal(fields)
+}
+
+// Partition returns a pointer to index, for the optional fields that select a partition.
+func Partition(index int) *int { return &index }
+
+// A Transaction is the state in which [Cluster.ProduceWith] leaves its transaction.
+type Transaction string
+
+// The states of a transaction. [Cluster.EndTransaction] ends an open one.
+const (
+	Committed Transaction = "committed"
+	Aborted   Transaction = "aborted"
+	Open      Transaction = "open"
+)
+
+// ProduceOptions are the options of [Cluster.ProduceWith].
+type ProduceOptions struct {
+	// These fields are the defaults for the [Message] fields of the same names.
+	Key                    any
+	Headers                []Header
+	Partition              *int
+	Timestamp              time.Time
+	KeySchema, ValueSchema any
+
+	// SkipSerialization writes each value unchanged after the id of ValueSchema, so it need not match the schema.
+	SkipSerialization bool
+	// Transaction writes the records in a transaction.
+	Transaction Transaction
+	// Gap skips this many offsets before the first record in each partition, as if compaction had removed records.
+	Gap int
+}
+
+// Produce writes one record for each value. A value is a [Message], or anything that can be a Message's Value.
+// Fault rules do not apply.
+//
+//	cluster.Produce(ctx, "orders", "tea", klamm.Message{Key: "alice", Value: Order{Cups: 2}})
+func (c *Cluster) Produce(ctx context.Context, topic string, values ...any) (Produced, error) {
+	return c.ProduceWith(ctx, topic, ProduceOptions{}, values...)
+}
+
+// ProduceWith is Produce with options for all records.
+func (c *Cluster) ProduceWith(ctx context.Context, topic string, options ProduceOptions, values ...any) (Produced, error) {
+	args := Args{
+		"topic": topic, "key": data(options.Key), "headers": data(options.Headers), "partition": options.Partition,
+		"timestamp": millis(options.Timestamp), "key_schema": options.KeySchema, "value_schema": options.ValueSchema,
+		"serialize": unless(!options.SkipSerialization, true), "transaction": unless(options.Transaction, ""),
+		"gap": unless(options.Gap, 0),
+	}
+	plain, messages, hasFields := []any{}, []Message{}, false
+	for _, value := range values {
+		switch value := value.(type) {
+		case Message:
+			messages, hasFields = append(messages, value), true
+		case *Message:
+			messages, hasFields = append(messages, *value), true
+		case []Message:
+			messages, hasFields = append(messages, value...), true
+		default:
+			plain, messages = append(plain, data(value)), append(messages, Message{Value: value})
+		}
+	}
+	// The report's timeline shows the arguments, so send the shortest form.
+	if hasFields {
+		args["records"] = messages
+	} else if len(plain) == 1 {
+		args["value"] = plain[0]
+	} else {
+		args["values"] = plain
+	}
+	return call[Produced](ctx, c, "produce", args)
+}
+
+// data converts bytes and headers to the form that klamm reads, and returns other values unchanged.
+func data(value any) any {
+	switch value := value.(type) {
+	case json.Marshaler:
+		return value
+	case string:
+		if !utf8.ValidString(value) {
+			return data([]byte(value))
+		}
+	case []Header:
+		if len(value) == 0 {
+			return nil
+		}
+		pairs := make([][2]any, len(value))
+		for i, header := range value {
+			pairs[i] = [2]any{header.Name, data(header.Value)}
+		}
+		return pairs
+	}
+	if slice := reflect.ValueOf(value); slice.Kind() == reflect.Slice && slice.Type().Elem().Kind() == reflect.Uint8 {
+		if slice.IsNil() {
+			return nil
+		}
+		return Args{"base64": slice.Bytes()}
+	}
+	return value
+}
+
+// withData returns a copy of args in which [data] has converted each value.
+func withData(args map[string]any) Args {
+	converted := Args{}
+	for name, value := range args {
+		converted[name] = data(value)
+	}
+	return converted
+}
+
+func millis(moment time.Time) any {
+	if moment.IsZero() {
+		return nil
+	}
+	return moment.UnixMilli()
+}
+
+// NoWait as the Count of a [Query] returns the matching records at once, even if there are none.
+const NoWait = -1
+
+// A Query selects the records of [Cluster.FindRecords], and says how many to wait for.
+type Query struct {
+	// Count is the minimum number of matching records, or [NoWait]. The default is 1 with Where or a predicate.
+	Count int
+	// Where has the fields that a record must have: any of "key", "value", "headers", "partition", "offset" and
+	// "timestamp". A JSON object may have further fields. For example: Args{"value": Args{"status": "paid"}}.
+	Where Args
+	// Partition comes from [Partition]. By default, all partitions are read.
+	Partition *int
+}
+
+// FindRecords waits for the committed records that match the query and all predicates, and returns them.
+//
+//	invoices, err := cluster.FindRecords(ctx, "invoices", klamm.Query{Count: 2})
+func (c *Cluster) FindRecords(ctx context.Context, topic string, query Query, predicates ...func(Record) bool) ([]Record, error) {
+	return find(ctx, c, topic, query, nil, predicates)
+}
+
+// FindDecodedRecords is FindRecords, but decodes the keys and values that have a schema.
+func (c *Cluster) FindDecodedRecords(ctx context.Context, topic string, query Query, predicates ...func(DecodedRecord) bool) ([]DecodedRecord, error) {
+	return find(ctx, c, topic, query, true, predicates)
+}
+
+// FindJSONRecords is FindDecodedRecords, but also decodes plain JSON, and works without the Schema Registry.
+func (c *Cluster) FindJSONRecords(ctx context.Context, topic string, query Query, predicates ...func(DecodedRecord) bool) ([]DecodedRecord, error) {
+	return find(ctx, c, topic, query, "json", predicates)
+}
+
+// A listed record is a [Record] or a [DecodedRecord].
+type listed interface {
+	identity() [3]int64
+	content() (key, value []byte)
+}
+
+func (r Record) identity() [3]int64 {
+	return [3]int64{int64(r.Partition), r.Offset, int64(r.Timestamp)}
+}
+
+func (r Record) content() (key, value []byte) { return r.Key, r.Value }
+
+func (r DecodedRecord) identity() [3]int64 {
+	return [3]int64{int64(r.Partition), r.Offset, int64(r.Timestamp)}
+}
+
+func (r DecodedRecord) content() (key, value []byte) { return r.Key, r.Value }
+
+func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, decode any, predicates []func(R) bool) ([]R, error) {
+	args := Args{"topic": topic, "partition": query.Partition, "decode": decode, "count": unless(query.Count, 0)}
+	if query.Where != nil {
+		where := withData(query.Where)
+		if headers, ok := query.Where["headers"].([]Header); ok { // a filter takes headers by name
+			byName := Args{}
+			for _, header := range headers {
+				byName[header.Name] = data(header.Value)
+			}
+			where["headers"] = byName
+		}
+		args["where"] = where
+	}
+	if query.Count == NoWait || (query.Count >= 0 && len(predicates) > 0) {
+		args["count"] = 0
+	}
+	if len(predicates) == 0 {
+		return call[[]R](ctx, c, "records", args)
+	}
+	wanted := max(query.Count, 1)
+	if query.Count == NoWait {
+		wanted = 0
+	}
+	var matching []R
+	err := c.guard(ctx, func(ctx context.Context) (err error) {
+		matching, err = poll(ctx, c, topic, args, wanted, predicates)
+		return err
+	})
+	return matching, err
+}
+
+// poll reads a topic until enough records match. The predicates run in the test, so klamm cannot do the waiting.
+func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wanted int, predicates []func(R) bool) ([]R, error) {
+	timeout := timeoutOf(ctx, "records")
+	deadline, verdicts := time.Now().Add(timeout), map[[3]int64]bool{}
+	for {
+		var records []R
+		began, reason := time.Now(), ""
+		if err := c.send(ctx, "records", args, timeout, &records); err != nil {
+			failure := &ControlError{}
+			if !errors.As(err, &failure) || failure.Status != http.StatusNotFound || wanted == 0 {
+				return nil, err
+			}
+			reason = failure.Message // the application may still create the topic
+		}
+		matching := slices.DeleteFunc(slices.Clone(records), func(record R) bool {
+			if _, isKnown := verdicts[record.identity()]; !isKnown {
+				verdicts[record.identity()] = !slices.ContainsFunc(predicates, func(accepts func(R) bool) bool { return !accepts(record) })
+			}
+			return !verdicts[record.identity()]
+		})
+		if len(matching) >= wanted {
+			return matching, nil
+		}
+		if !time.Now().Before(deadline) {
+			if reason == "" {
+				reason = shortage(topic, len(matching), wanted, records)
+			}
+			message := fmt.Sprintf("records timed out after %g s: %s", timeout.Seconds(), reason)
+			_ = c.NoteWith(context.Background(), message, NoteOptions{Topic: topic})
+			saw, _ := json.Marshal(Args{"topic": topic, "records": len(matching)})
+			return nil, &ControlError{Status: http.StatusRequestTimeout, Message: message, Saw: saw}
+		}
+		// Reading a large topic again and again must leave the application time to run.
+		select {
+		case <-time.After(min(max(pollInterval, time.Since(began)), time.Until(deadline))):
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return nil, fmt.Errorf("klamm: records: %w", ctx.Err())
+			}
+		}
+	}
+}
+
+func shortage[R listed](topic string, count, wanted int, records []R) string {
+	text := fmt.Sprintf("topic %s has %d of %d matching records, among %d committed records", topic, count, wanted, len(records))
+	if len(records) == 0 {
+		return text
+	}
+	key, value := records[len(records)-1].content()
+	return fmt.Sprintf("%s; the last one has the key %#.80q and the value %#.200q", text, key, value)
+}

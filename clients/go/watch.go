@@ -1,0 +1,111 @@
+package klamm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A watch follows one test that uses a cluster.
+type watch struct {
+	t     testing.TB
+	since time.Time
+
+	mu       sync.Mutex
+	failures error
+	// report is taken when the test is over, and beforeReset when a test that has failed goes on to reset the cluster.
+	report, beforeReset string
+}
+
+// Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped.
+// It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
+// The log of a failed test gets the report for the time since this call.
+func (c *Cluster) Watch(t testing.TB) {
+	t.Helper()
+	c.watch(t, time.Now().Add(-time.Millisecond))
+}
+
+func (c *Cluster) watch(t testing.TB, since time.Time) {
+	t.Helper()
+	w := &watch{t: t, since: since}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.watches = append(c.watches, w)
+	t.Cleanup(func() {
+		t.Helper()
+		c.mu.Lock()
+		c.watches = slices.DeleteFunc(c.watches, func(other *watch) bool { return other == w })
+		isLast := len(c.watches) == 0
+		c.mu.Unlock()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		c.settle(w, isLast)
+		if w.failures != nil && !t.Skipped() {
+			t.Error(w.failures)
+		}
+		if text := strings.TrimSpace(w.beforeReset + "\n\n" + w.report); text != "" && t.Failed() {
+			t.Logf("what klamm saw\n%s", text)
+		}
+	})
+}
+
+// settle checks the rules and stops the applications of a test that is over, and takes the report if it has failed.
+// Unless isLast, the rules and applications can belong to another test. The caller holds the lock of w.
+func (c *Cluster) settle(w *watch, isLast bool) {
+	takeReport := func() {
+		if w.report == "" && (w.t.Failed() || w.failures != nil) {
+			w.report = c.reportText(w.since)
+		}
+	}
+	takeReport() // while the applications are still in their groups
+	if !isLast {
+		return
+	}
+	c.mu.Lock()
+	due := c.take(func(r rule) bool { return r.isOfTest })
+	c.mu.Unlock()
+	w.failures = errors.Join(w.failures, c.check(due))
+	takeReport()
+	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
+	takeReport()
+}
+
+// beforeReset saves the reports of failed tests, which a reset or restore would empty.
+// In a test's cleanup it also stops the test's applications, which would otherwise write to the fresh cluster.
+func (c *Cluster) beforeReset() {
+	c.mu.Lock()
+	watches := slices.Clone(c.watches)
+	c.mu.Unlock()
+	for _, w := range watches {
+		w.mu.Lock()
+		if isOver(w.t) {
+			c.settle(w, len(watches) == 1)
+		} else if w.t.Failed() && w.beforeReset == "" {
+			if text := c.reportText(w.since); text != "" {
+				w.beforeReset = "before the reset, " + text
+			}
+		}
+		w.mu.Unlock()
+	}
+}
+
+// isOver reports whether a test is running its cleanup functions. Before Go 1.24, it cannot tell and returns false.
+func isOver(t testing.TB) bool {
+	test, ok := t.(interface{ Context() context.Context })
+	return ok && test.Context().Err() != nil
+}
+
+func (c *Cluster) reportText(since time.Time) string {
+	report, err := c.Report(context.Background(), since)
+	if err != nil {
+		return err.Error()
+	} else if report.Text == "" {
+		return ""
+	}
+	return fmt.Sprintf("cluster %s\n%s", c.ready.BootstrapServers, report.Text)
+}
