@@ -1,7 +1,7 @@
 /// <reference types="node" />
 
 /** Starts a cluster in a child process, which ends with `stop()` or with this process. */
-export function start(options?: Options): Promise<Cluster>;
+export function start(options?: StartOptions): Promise<Cluster>;
 
 /** The options of `klamm start`. By default there is one broker, in memory and on free ports. */
 export interface Options {
@@ -45,11 +45,42 @@ export interface Options {
   startTimeout?: number;
 }
 
+/** `Options` in which topics, the seed and fault rules can also be plain data. */
+export interface StartOptions extends Omit<Options, "topics" | "seed" | "faults"> {
+  topics?: readonly (string | DeclaredTopic)[];
+  /** The path of a seed file, or its content. */
+  seed?: string | Seed;
+  /** Rules such as `{ do: "delay", api: "Fetch", ms: 200 }`. By default, their hits have no limit. */
+  faults?: readonly (string | ({ do: Action } & RuleKeys))[];
+}
+
+/** A topic that exists from the start, and again after each reset. */
+export interface DeclaredTopic {
+  name: string;
+  partitions?: number;
+  replicationFactor?: number;
+  config?: Settings;
+  records?: readonly NewRecord[];
+  /** The defaults for the records. */
+  keySchema?: Exclude<SchemaChoice, number>;
+  valueSchema?: Exclude<SchemaChoice, number>;
+}
+
+export interface Seed {
+  topics?: readonly DeclaredTopic[];
+  schemas?: readonly (({ schema: string | object } | { file: string }) & {
+    subject: string;
+    /** The default follows the extension of `file`, and is otherwise "AVRO". */
+    type?: "AVRO" | "PROTOBUF" | "JSON";
+    references?: readonly { name: string; subject: string; version: number }[];
+  })[];
+}
+
 export type Settings = Readonly<Record<string, string | number | boolean>>;
 /** Milliseconds, or a text such as "90s" or "8d". */
 export type Duration = number | string;
 export interface Timeout {
-  /** 10 s by default, and 30 s for `reset`. */
+  /** 10 s by default, and 30 s for `reset` and `endOutage`. */
   timeout?: Duration;
 }
 
@@ -72,12 +103,53 @@ export interface Cluster extends AsyncDisposable {
   readonly console?: string;
   readonly http?: string;
 
+  /**
+   * Runs the application under test as a function, and aborts its signal to stop it. If it throws, the current or next
+   * wait rejects with its error. For example: `await cluster.run((signal) => serve(cluster.brokers, signal))`.
+   */
+  run<Result>(application: (signal: AbortSignal) => Result): Promise<Application<Awaited<Result> | undefined>>;
+  /**
+   * Runs a command without a shell, such as `["node", "billing.js"]`. An exit status other than 0 is a crash.
+   * It gets the brokers in KAFKA_BOOTSTRAP_SERVERS, and in place of `{bootstrap_servers}` in its words and in `env`.
+   */
+  run(command: readonly string[], options?: CommandOptions): Promise<Application<number | null>>;
+
   /** Returns to the state after the start. Clients can stay connected. `keep` lists what stays as it is now. */
   reset(options?: { keep?: ("users" | "acls" | "quotas" | "settings")[] } & Timeout): Promise<void>;
   createTopic(
     topic: string,
     options?: { partitions?: number; replicationFactor?: number; config?: Settings } & Timeout,
   ): Promise<void>;
+  /** Adds partitions until the topic has `total`. */
+  addPartitions(topic: string, total: number, options?: Timeout): Promise<{ topic: string; partitions: number }>;
+  deleteTopic(topic: string, options?: Timeout): Promise<void>;
+  /** Deletes the records before an offset, by default all. Resolves to where the partitions begin now. */
+  deleteRecords(
+    topic: string,
+    options?: { partition?: number; before?: number } & Timeout,
+  ): Promise<{ topic: string; partitions: { partition: number; offset: number }[] }>;
+  /** Writes records, as in `produce("orders", { key: "alice", value: { cups: 2 } })`. Fault rules do not apply. */
+  produce(topic: string, what: string | Uint8Array | (NewRecord & ProduceOptions & Timeout)): Promise<Produced>;
+  /** Ends an open transaction of `produce` or of a killed application. It is committed unless `commit` is false. */
+  endTransaction(
+    transactionalId: string,
+    options?: { commit?: boolean } & Timeout,
+  ): Promise<{ transactionalId: string; state: "committed" | "aborted" }>;
+  /** Sets the committed offsets of a group that has no members, by default in all of its topics. */
+  seek(
+    group: string,
+    position: { to: number | "earliest" | "latest" | Date; topic?: string; partition?: number } & Timeout,
+  ): Promise<GroupOffsets>;
+  /** Shows a group's committed offset and lag in each partition. */
+  offsets(group: string, options?: { topic?: string } & Timeout): Promise<GroupOffsets>;
+  /**
+   * Lists what clients have sent since the last reset, and what they got back, oldest first. Names can be patterns.
+   * `dropped` counts older requests that may have matched, but are no longer kept.
+   */
+  requests(
+    api?: string | readonly string[],
+    options?: { topic?: string; group?: string; clientId?: string; node?: number; since?: number } & Timeout,
+  ): Promise<{ dropped: number; requests: LoggedRequest[] }>;
   /** Waits until at most `lag` committed records follow the group's offsets. */
   wait(condition: { group: string; lag: number; topic?: string } & Timeout): Promise<{ group: string; lag: number }>;
   /** Waits until the group is stable, and reads all its partitions, or those of `topic`. */
@@ -87,14 +159,19 @@ export interface Cluster extends AsyncDisposable {
   /** Waits until a rule has applied at least so often; once by default. */
   wait(condition: { fault: Fault | number; hits?: number } & Timeout): Promise<RuleState>;
   /** The committed records, by partition and offset. */
-  records(topic: string, options?: { partition?: number; decode?: false } & Timeout): Promise<KafkaRecord[]>;
-  /** A key or value that names a schema is its content. */
-  records(topic: string, options: { partition?: number; decode: true } & Timeout): Promise<DecodedRecord[]>;
+  records(topic: string, options?: { decode?: false } & RecordQuery<KafkaRecord> & Timeout): Promise<KafkaRecord[]>;
+  /** A key or value that names a schema is its content. With "json", plain JSON is decoded too. */
+  records<Value = unknown>(
+    topic: string,
+    options: { decode: true | "json" } & RecordQuery<DecodedRecord<Value>> & Timeout,
+  ): Promise<DecodedRecord<Value>[]>;
   /** What has happened in a group, or in all, oldest first. */
   events(group?: string, options?: Timeout): Promise<GroupEvent[]>;
-  /** What the brokers have seen since the last reset, or since a time in ms since 1970. */
+  /** Explains a failed test, optionally since a time in ms since 1970. A timeout of 0 omits causes, topics and groups. */
   report(options?: { since?: number } & Timeout): Promise<Report>;
-  /** Adds a fault rule. If it never applies and is not optional, the test or `stop()` fails. */
+  /** Adds a line to the report's timeline. `topic` names a topic whose records the test has waited for in vain. */
+  note(text: string, options?: { isCause?: boolean; topic?: string } & Timeout): Promise<TimelineEntry>;
+  /** Adds a fault rule. The test or `stop()` fails if it never applies and is not optional, or if its control fails. */
   fault(action: Action, keys?: RuleKeys & Timeout): Promise<Fault>;
   /** Removes a rule, or all, and releases what they hold. */
   clear(fault?: Fault | number, options?: Timeout): Promise<{ hits: number; rules: RuleState[] }>;
@@ -109,11 +186,18 @@ export interface Cluster extends AsyncDisposable {
     } & Timeout,
   ): Promise<{ leader: number }>;
   node(id: number, action: "kill" | "stop" | "start" | "restart", options?: Timeout): Promise<{ id: number; isRunning: boolean }>;
+  /** Kills all nodes at once. They keep their data and ports. */
+  outage(options?: Timeout): Promise<{ nodes: number[] }>;
+  /** Starts all nodes that are not running, and waits until every partition has a leader again. */
+  endOutage(options?: Timeout): Promise<{ nodes: number[] }>;
+  /** Expires the SASL sessions whose user and client id match these patterns, by default all. */
+  expireSessions(user?: string, options?: { clientId?: string } & Timeout): Promise<{ sessions: number }>;
+  /** Expires the OAuth and delegation tokens of the matching users, together with their sessions. */
+  expireTokens(user?: string, options?: Timeout): Promise<{ sessions: number; delegationTokens: number }>;
+  /** Also counts the committed offsets that have expired. */
+  advance(by: Duration, options: { details: true } & Timeout): Promise<Advanced & { expiredOffsets: number }>;
   /** Makes all that exists now older. */
-  advance(
-    by: Duration,
-    options?: Timeout,
-  ): Promise<{ expiredMembers: number; keptMembers: number; abortedTransactions: number; deletedRecords: number }>;
+  advance(by: Duration, options?: { details?: boolean } & Timeout): Promise<Advanced>;
   snapshot(options?: Timeout): Promise<{ id: number }>;
   restore(
     snapshot: { id: number } | number,
@@ -121,13 +205,126 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<{ rejoinedMembers: number; clusterId?: string; deleted?: { topics: string[] }; text?: string }>;
   /** Runs a control by its name. */
   control(name: string, args?: Record<string, unknown>): Promise<unknown>;
-  /** Resolves when the process has ended. It can be called again. */
+  /** Stops the applications, and resolves when the process has ended. It can be called again. */
   stop(): Promise<void>;
+}
+
+export interface CommandOptions {
+  /** Variables in addition to those of the test's process. */
+  env?: Readonly<Record<string, string | undefined>>;
+  cwd?: string;
+}
+
+/**
+ * The application under test. It is stopped when it is disposed of, or with its test or cluster.
+ * Its crash is reported once: by the current or next wait, by `stop` or `wait`, or else as the failure of the test.
+ */
+export interface Application<Result = unknown> extends AsyncDisposable {
+  readonly isRunning: boolean;
+  /** What a command has printed since its latest start, on standard output and standard error. */
+  readonly output: string;
+  /** The process id of a command's latest start. */
+  readonly pid: number | undefined;
+  /** Aborts a function's signal, or sends SIGTERM to a command and its children, and waits until they have ended. */
+  stop(options?: Timeout): Promise<void>;
+  /** Sends SIGKILL to a command and its children. A function cannot be killed. */
+  kill(): Promise<void>;
+  /** Stops the application if it is running, and starts it again. */
+  restart(options?: Timeout): Promise<void>;
+  /** Waits until the application ends by itself. Resolves to a function's result or a command's exit status. */
+  wait(options?: Timeout): Promise<Result>;
+}
+
+/** "latest", a subject, an id, or a selector such as `{ subject: "shop", version: 2 }`. */
+export type SchemaChoice = string | number | Readonly<Record<string, string | number>>;
+export type RecordHeaders = Readonly<Record<string, unknown>>;
+
+/** As a key, value or header value, bytes and strings are written as they are, and anything else but null as JSON. */
+export interface NewRecord {
+  key?: unknown;
+  /** A record without a value is a tombstone. */
+  value?: unknown;
+  /** By name, or as a list if a name is repeated. */
+  headers?: RecordHeaders | readonly (readonly [string, unknown] | { name: string; value: unknown })[];
+  /** By default, the key selects the partition as in the Java client. */
+  partition?: number;
+  timestamp?: number | Date | string;
+  keySchema?: SchemaChoice;
+  valueSchema?: SchemaChoice;
+}
+
+export interface ProduceOptions {
+  /** Instead of `value`, the values of several records. */
+  values?: readonly unknown[];
+  /** Instead of `value`, several records. The other options are the defaults for their fields. */
+  records?: readonly NewRecord[];
+  /** If false, the value is written unchanged after the id of `valueSchema`, so it need not match the schema. */
+  serialize?: boolean;
+  /** Writes the records in a transaction, and leaves it in this state. */
+  transaction?: "committed" | "aborted" | "open";
+  /** Skips this many offsets before the first record in each partition, as if compaction had removed records. */
+  gap?: number;
+}
+
+export interface Produced {
+  topic: string;
+  records: { partition: number; offset: number; timestamp: number }[];
+  /** Empty if there was no transaction. */
+  transactionalId: string;
+}
+
+export interface RecordQuery<Listed> {
+  partition?: number;
+  /** Waits for at least this many records. The default is 1 with `where`, and otherwise 0. */
+  count?: number;
+  /** A predicate, or the fields that a record must have. A JSON object may have further fields. */
+  where?: RecordFilter | ((record: Listed) => unknown);
+}
+
+export interface RecordFilter {
+  key?: unknown;
+  value?: unknown;
+  headers?: RecordHeaders;
+  partition?: number;
+  offset?: number;
+  timestamp?: number | Date | string;
+}
+
+export interface GroupOffsets {
+  group: string;
+  lag: number;
+  /** `offset` is the committed offset, and `end` is the offset that the partition's next record will get. */
+  partitions: { topic: string; partition: number; offset: number | null; lag: number; end: number }[];
+}
+
+export interface LoggedRequest {
+  /** Milliseconds since 1970, with fractions. */
+  time: number;
+  responseTime: number | null;
+  node: number;
+  connection: number;
+  clientId: string | null;
+  api: string;
+  version: number;
+  topics: string[];
+  groups: string[];
+  /** The names of the response's error codes. */
+  errors: string[];
+  /** The fields of Kafka's protocol, in snake case. */
+  request: Record<string, any>;
+  response: Record<string, any> | null;
+}
+
+export interface Advanced {
+  expiredMembers: number;
+  keptMembers: number;
+  abortedTransactions: number;
+  deletedRecords: number;
 }
 
 export type Action =
   | "error" | "lose_request" | "lose_response" | "delay" | "hold" | "count"
-  | "drop" | "close" | "cut" | "garble" | "throttle";
+  | "drop" | "close" | "cut" | "garble" | "throttle" | "run";
 /** Such as 2, "2-4", "3+" or [1, 3]. */
 export type Numbers = number | string | readonly number[];
 
@@ -143,7 +340,7 @@ export interface RuleKeys {
   node?: Numbers;
   connection?: Numbers;
   nth?: Numbers;
-  /** 1 by default, unless the rule has `nth` or only counts. 0 means no limit. */
+  /** 1 by default, unless the rule has `nth` or `follower`, or only counts. 0 means no limit. */
   times?: number;
   probability?: number;
   seed?: number;
@@ -157,6 +354,13 @@ export interface RuleKeys {
   bytesPerS?: number;
   name?: string;
   optional?: boolean;
+  /** Selects the replica fetches of these brokers, or with "*" of all, instead of client requests. */
+  follower?: Numbers;
+  /** With `api: "SchemaRegistry"`, these two select HTTP requests, and `error` is a status. */
+  method?: string;
+  path?: string;
+  /** For the action "run": a string such as "expel billing", or `{ name: "expel", group: "billing" }`. */
+  control?: string | { readonly name: string; readonly [argument: string]: unknown };
 }
 
 /** Disposing of it clears it. */
@@ -173,6 +377,8 @@ export interface RuleState {
   hits: number;
   hitsBeforeReset: number;
   isOptional: boolean;
+  /** The error of the control that the rule has run, or empty. */
+  failure: string;
   /** Requests that it did not match. */
   saw: string[];
   text: string;
@@ -188,10 +394,11 @@ export interface KafkaRecord<Content = Buffer | null> {
   headers: { name: string; value: Buffer | null }[];
 }
 
-export interface DecodedRecord extends KafkaRecord<unknown> {
+export interface DecodedRecord<Value = unknown> extends KafkaRecord<unknown> {
+  value: Value;
   keySchema: { id: number; message?: string } | null;
   valueSchema: { id: number; message?: string } | null;
-  /** Why a key or value that names a schema is not decoded. */
+  /** Why a key or value is still a Buffer, although it names a schema or should be JSON. */
   error?: string;
 }
 
@@ -213,7 +420,18 @@ export interface GroupEvent {
   text: string;
 }
 
+export interface TimelineEntry {
+  time: number;
+  kind: "control" | "fault" | "group" | "note";
+  text: string;
+}
+
 export interface Report {
+  /** The likely causes of a failure. */
+  causes: string[];
+  timeline: TimelineEntry[];
+  topics: { topic: string; partitions: number; records: number; isAutomatic: boolean }[];
+  groups: (GroupOffsets & { state: string; members: number })[];
   errors: { time: number; node: number; api: string; clientId: string | null; text: string; count: number }[];
   events: { time: number; group: string; text: string }[];
   warnings: { time: number; text: string; count: number }[];
@@ -228,3 +446,6 @@ export class ControlError extends Error {
   /** The state that a wait saw last, with the keys of the control port. */
   readonly saw: unknown;
 }
+
+/** The application under test could not be started or stopped, or a command has exited with an error. */
+export class ApplicationError extends Error {}

@@ -1,20 +1,21 @@
 // A Kafka-compatible cluster for a test. index.d.ts describes the interface.
 "use strict";
 
+const { types } = require("node:util");
+const { DISPOSE, Supervisor } = require("./lib/applications.js");
 const { ControlError, embed, post } = require("./lib/embedded.js");
+const { ApplicationError } = require("./lib/launches.js");
+const { matchingRecords } = require("./lib/record-waits.js");
 const { watcherOf } = require("./lib/watcher.js");
+const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
 
 const START_MS = 120_000;
-const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
-/** The keys below these are names of topics and settings, or the content of records. */
-const VERBATIM = new Set(["partitions", "key", "value", "client_config", "client_properties"]);
 
 async function start(options = {}) {
-  if (Object.prototype.toString.call(options) !== "[object Object]") throw new TypeError("the options must be an object");
+  if (!isObject(options)) throw new TypeError("the options must be an object");
   const { startTimeout = START_MS, ...spec } = options;
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
-  const cluster = new Cluster(await embed(snakeCase(spec), startTimeout));
-  watcherOf().started(cluster);
+  const cluster = new Cluster(await embed(toSpec(spec), startTimeout));
   spec.faults?.forEach((_, index) => watcherOf().added(cluster, index + 1));
   return cluster;
 }
@@ -23,18 +24,25 @@ class Cluster {
   #url;
   #end;
   #stopping;
+  #supervisor = new Supervisor(this);
 
   constructor({ ready: { control, ...ready }, stop }) {
     Object.assign(this, camelCase(ready), { brokers: ready.bootstrap_servers.split(",") });
     this.#url = control;
     this.#end = stop;
+    watcherOf().started(this, this.#supervisor);
   }
 
   async control(name, args = {}) {
     if (!this.#url) throw new Error(`${name} failed: the cluster has been stopped`);
-    const body = snakeCase(args);
-    for (const key of ["timeout", "by"]) if (typeof body[key] === "number") body[key] /= 1000;
-    return camelCase(await post(this.#url, name, body));
+    const [url, body] = [this.#url, toArguments({ ...args })];
+    if (name === "reset" || name === "restore") await watcherOf().resetting();
+    const send = (signal) => post(url, name, body, signal);
+    return camelCase(await (isWait(name, body) ? this.#supervisor.guard(send) : send()));
+  }
+
+  run(application, options) {
+    return this.#supervisor.run(application, options, watcherOf().isInTest);
   }
 
   async reset(options) {
@@ -45,17 +53,51 @@ class Cluster {
     await this.control("create_topic", { topic, ...options });
   }
 
+  addPartitions(topic, total, options) {
+    return this.control("add_partitions", { topic, total, ...options });
+  }
+
+  async deleteTopic(topic, options) {
+    await this.control("delete_topic", { topic, ...options });
+  }
+
+  deleteRecords(topic, options) {
+    return this.control("delete_records", { topic, ...options });
+  }
+
+  async produce(topic, what, ...others) {
+    const fields = typeof what === "string" || types.isUint8Array(what) ? { value: what } : what;
+    if (!isObject(fields) || others.length > 0) {
+      throw new TypeError("produce takes a topic, and then a string, bytes, or an object such as { key, value } or { values }");
+    }
+    return this.control("produce", { topic, ...fields });
+  }
+
+  endTransaction(transactionalId, options) {
+    return this.control("end_transaction", { transactionalId, ...options });
+  }
+
+  seek(group, position) {
+    return this.control("seek", { group, ...position });
+  }
+
+  offsets(group, options) {
+    return this.control("offsets", { group, ...options });
+  }
+
+  requests(api, options) {
+    return this.control("requests", { api, ...options });
+  }
+
   wait(condition) {
     return this.control("wait", { ...condition, fault: idOf(condition?.fault) });
   }
 
   async records(topic, options) {
-    return (await this.control("records", { topic, ...options })).map((record) => ({
-      ...record,
-      key: record.keySchema ? record.key : bytes(record.key),
-      value: record.valueSchema ? record.value : bytes(record.value),
-      headers: record.headers.map(({ name, value }) => ({ name, value: bytes(value) })),
-    }));
+    if (typeof options?.where === "function") {
+      return this.#supervisor.guard((signal) => matchingRecords(this, topic, options, signal));
+    }
+    return (await this.control("records", { topic, ...options })).map((record) => toRecord(record, options?.decode));
   }
 
   events(group, options) {
@@ -64,6 +106,10 @@ class Cluster {
 
   report(options) {
     return this.control("report", options);
+  }
+
+  note(text, options) {
+    return this.control("note", { text, ...options });
   }
 
   async fault(action, keys) {
@@ -97,6 +143,22 @@ class Cluster {
     return this.control("node", { id, do: action, ...options });
   }
 
+  outage(options) {
+    return this.control("outage", options);
+  }
+
+  endOutage(options) {
+    return this.control("end_outage", { timeout: 30_000, ...options });
+  }
+
+  expireSessions(user, options) {
+    return this.control("expire_sessions", { user, ...options });
+  }
+
+  expireTokens(user, options) {
+    return this.control("expire_tokens", { user, ...options });
+  }
+
   advance(by, options) {
     return this.control("advance", { by, ...options });
   }
@@ -119,7 +181,7 @@ class Cluster {
   }
 
   async #stop() {
-    const failures = await watcherOf().stopping(this);
+    const failures = await watcherOf().stopping(this, this.#supervisor);
     this.#url = undefined;
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));
@@ -130,23 +192,9 @@ function idOf(handle) {
   return handle?.id ?? handle;
 }
 
-function bytes(shown) {
-  if (shown === null) return null;
-  return typeof shown === "string" ? Buffer.from(shown) : Buffer.from(shown.base64, "base64");
+/** Returns whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule. */
+function isWait(name, { count, where, hits }) {
+  return name === "records" ? Boolean(count || where) : name === "wait" && hits !== 0;
 }
 
-function snakeCase(object) {
-  const renamed = (key) => key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
-  return Object.fromEntries(Object.entries(object).map(([key, value]) => [renamed(key), value]));
-}
-
-function camelCase(value) {
-  if (Array.isArray(value)) return value.map(camelCase);
-  if (typeof value !== "object" || value === null) return value;
-  const renamed = (key) => key.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase());
-  return Object.fromEntries(
-    Object.entries(value).map(([key, inner]) => [renamed(key), VERBATIM.has(key) ? inner : camelCase(inner)]),
-  );
-}
-
-module.exports = { start, ControlError };
+module.exports = { start, ApplicationError, ControlError };

@@ -7,6 +7,8 @@ const { watcherOf } = require("./lib/watcher.js");
 
 module.exports = class KlammEnvironment extends TestEnvironment {
   #running = new Map();
+  /** The tests whose own function has passed. */
+  #passed = new Set();
 
   async setup() {
     await super.setup();
@@ -15,7 +17,12 @@ module.exports = class KlammEnvironment extends TestEnvironment {
   }
 
   async handleTestEvent({ name, test }) {
-    if (name === "test_start") this.#running.set(test, watcherOf(this.global).begin());
+    if (name === "test_start") {
+      this.#passed.delete(test); // it may be a retry
+      const outcome = () => (test.errors.length > 0 ? "failed" : this.#passed.has(test) ? "passed" : undefined);
+      this.#running.set(test, watcherOf(this.global).begin(outcome));
+    }
+    if (name === "test_fn_success") this.#passed.add(test);
     if (!["test_done", "test_skip", "test_todo"].includes(name)) return;
     const outcome = name !== "test_done" ? "skipped" : test.errors.length > 0 ? "failed" : "passed";
     const { error, report } = await watcherOf(this.global).end(this.#running.get(test), outcome);

@@ -6,10 +6,10 @@ import { watcherOf } from "./lib/watcher.js";
 prepare();
 
 beforeEach(({ task, onTestFinished }) => {
-  const test = watcherOf().begin();
+  const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];
+  const test = watcherOf().begin(outcome);
   onTestFinished(async () => {
-    const outcome = { pass: "passed", fail: "failed" }[task.result?.state] ?? "skipped";
-    const { error, report } = await watcherOf().end(test, outcome);
+    const { error, report } = await watcherOf().end(test, outcome() ?? "skipped");
     if (report) console.error(report);
     if (error) throw error;
   });

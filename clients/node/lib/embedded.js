@@ -67,14 +67,15 @@ async function embed(spec, timeoutMs) {
   return { ready, stop };
 }
 
-/** Resolves to the result of a control. */
-async function post(url, name, body) {
+/** Resolves to the result of a control. `signal` closes the connection. */
+async function post(url, name, body, signal) {
   const { host, hostname, port, pathname } = new URL(`${url}/control/${encodeURIComponent(name)}`);
   const content = JSON.stringify(body);
   const head = `POST ${pathname} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n`;
   const response = await new Promise((resolve) => {
     const pieces = [];
     const socket = net.connect(Number(port), hostname);
+    signal?.addEventListener("abort", () => socket.destroy());
     socket.on("data", (piece) => pieces.push(piece));
     socket.on("error", (error) => resolve({ error }));
     socket.on("close", () => resolve({ text: Buffer.concat(pieces).toString() }));

@@ -1,37 +1,56 @@
-// What the three test runners share: the reports for a failed test, and the check for rules that never applied.
+// What the three test runners share: a failed test's reports, and the end of a test's rules and applications.
 "use strict";
 
-const { performance } = require("node:perf_hooks"); // fake timers replace Date
+const { now } = require("./time.js");
 
 const KEY = Symbol.for("klamm.watcher");
 
 class Watcher {
-  #clusters = new Set();
+  /** The running clusters, each with the supervisor of its applications. */
+  #clusters = new Map();
   #tests = new Set();
   /** The rules that have not been checked yet. */
   #rules = [];
 
-  started(cluster) {
-    this.#clusters.add(cluster);
+  get isInTest() {
+    return this.#tests.size > 0;
+  }
+
+  started(cluster, supervisor) {
+    this.#clusters.set(cluster, supervisor);
   }
 
   added(cluster, id) {
-    this.#rules.push({ cluster, id, isOfTest: this.#tests.size > 0 });
+    this.#rules.push({ cluster, id, isOfTest: this.isInTest });
+  }
+
+  /**
+   * Ends the tests that are in their after-each hooks, because a reset would empty their reports. Their applications
+   * would also write to the fresh cluster.
+   */
+  async resetting() {
+    for (const test of [...this.#tests]) {
+      if (test.outcome()) await this.#settle(test, test.outcome(), this.#tests.size === 1);
+    }
   }
 
   /** A running test can still fail, so it keeps the report. Returns the failures that no such test takes. */
-  async stopping(cluster) {
+  async stopping(cluster, supervisor) {
     const tests = [...this.#tests];
     this.#clusters.delete(cluster);
-    const failures = await this.#check((rule) => rule.cluster === cluster);
-    for (const test of tests) test.reports.push(await report(cluster, test.since));
+    const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
+    for (const test of tests) if (!passed.includes(test)) await addReport(test, cluster);
+    const failures = [...(await this.#check((rule) => rule.cluster === cluster)), ...(await supervisor.close())];
+    // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
+    for (const test of passed) await addReport(test, cluster, failures.length > 0 ? undefined : 0);
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
     tests[0].failures.push(...failures);
     return [];
   }
 
-  begin() {
-    const test = { since: Math.floor(performance.timeOrigin + performance.now()) - 1, reports: [], failures: [] };
+  /** `outcome` returns "passed" or "failed" once the test's own function is over, and undefined until then. */
+  begin(outcome) {
+    const test = { since: Math.floor(now()) - 1, outcome, reports: new Map(), failures: [] };
     this.#tests.add(test);
     return test;
   }
@@ -39,17 +58,28 @@ class Watcher {
   /** `outcome` is "passed", "failed" or "skipped". Returns the error that fails the test, and the report to show. */
   async end(test, outcome) {
     if (!this.#tests.delete(test)) return {};
-    // While other tests run, a rule can be theirs.
-    if (this.#tests.size === 0) test.failures.push(...(await this.#check((rule) => rule.isOfTest)));
+    await this.#settle(test, outcome, this.#tests.size === 0);
     const error = outcome === "passed" && test.failures.length > 0 ? new Error(test.failures.join("\n")) : undefined;
     if (!error && outcome !== "failed") return {};
-    for (const cluster of [...this.#clusters]) test.reports.push(await report(cluster, test.since));
-    const text = test.reports.filter(Boolean).join("\n\n");
+    const text = [...test.reports.values()].filter(Boolean).join("\n\n");
     return { error, report: text && `what klamm saw\n${text}` };
   }
 
   async stopAll() {
-    await Promise.allSettled([...this.#clusters].map((cluster) => cluster.stop()));
+    await Promise.allSettled([...this.#clusters.keys()].map((cluster) => cluster.stop()));
+  }
+
+  /** Checks a test's rules, stops its applications, and takes its reports. Unless `isLast`, another test may own them. */
+  async #settle(test, outcome, isLast) {
+    const addReports = async () => {
+      if (outcome === "skipped" || (outcome === "passed" && test.failures.length === 0)) return;
+      for (const cluster of [...this.#clusters.keys()]) await addReport(test, cluster);
+    };
+    if (isLast) test.failures.push(...(await this.#check((rule) => rule.isOfTest)));
+    await addReports(); // while the applications are still in their groups
+    if (!isLast) return;
+    for (const supervisor of [...this.#clusters.values()]) test.failures.push(...(await supervisor.endTest()));
+    await addReports();
   }
 
   async #check(isDue) {
@@ -58,7 +88,7 @@ class Watcher {
     const failures = [];
     for (const { cluster, id } of due) {
       const rule = await cluster.control("wait", { fault: id, hits: 0 }).catch(() => undefined); // it has crashed
-      if (!rule || rule.hits || rule.hitsBeforeReset || rule.isOptional) continue;
+      if (!rule || (!rule.failure && (rule.hits || rule.hitsBeforeReset || rule.isOptional))) continue;
       failures.push(rule.text);
       await cluster.control("clear", { id }).catch(() => undefined); // or it would strike the next test
     }
@@ -66,9 +96,11 @@ class Watcher {
   }
 }
 
-async function report(cluster, since) {
-  const { text } = await cluster.control("report", { since }).catch((error) => ({ text: error.message }));
-  return text && `cluster ${cluster.bootstrapServers}\n${text}`;
+/** Gives a test the report of a cluster, unless it has that already. */
+async function addReport(test, cluster, timeout) {
+  if (test.reports.has(cluster)) return;
+  const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
+  test.reports.set(cluster, text && `cluster ${cluster.bootstrapServers}\n${text}`);
 }
 
 /** It is global, as runners load modules several times. */

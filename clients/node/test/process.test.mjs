@@ -100,14 +100,23 @@ test("a damaged archive is refused", async (t) => {
 });
 
 for (const isKilled of [false, true]) {
-  test(`the cluster ends with a test that ${isKilled ? "is killed" : "forgets it"}`, { timeout: 300_000 }, async () => {
+  test(`the cluster and its applications end with a test that ${isKilled ? "is killed" : "forgets it"}`, { timeout: 200_000 }, async (t) => {
+    const held = project(t).at("held");
+    await promisify(execFile)("mkfifo", [held]);
     const stay = isKilled ? "setInterval(() => {}, 1000)" : "";
-    const code = `require("klamm").start().then((cluster) => { console.log(cluster.clusterId); ${stay} })`;
+    const command = JSON.stringify(["sh", "-c", `exec 3>${held}; sleep 300 & echo started; wait`]);
+    const code = `require("klamm").start().then(async (cluster) => {
+      const application = await cluster.run(${command});
+      while (!application.output) await require("node:timers/promises").setTimeout(5);
+      ${stay}
+    })`;
+    const released = fs.promises.readFile(held); // this waits until the application's child has ended
     const child = spawn(process.execPath, ["-e", code], { cwd: source });
     child.stderr.resume();
     const closed = once(child, "close"); // klamm has the same standard error, so this waits for its end too
     await once(child.stdout, "data");
     if (isKilled) child.kill("SIGKILL");
     assert.deepEqual(await closed, isKilled ? [null, "SIGKILL"] : [0, null]);
+    await released;
   });
 }

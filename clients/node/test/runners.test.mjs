@@ -1,13 +1,14 @@
-// Each runner shows the report of a failed test, and fails a test whose rule never applied.
+// Each runner shows the report of a failed test, and fails a test whose rule never applied or whose application crashed.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 
 const jest = { testEnvironment: "./jest.js", testMatch: ["**/runners/jest.js"], testTimeout: 240_000, transform: {} };
 const RUNNERS = {
-  "node:test": [["--test-reporter=tap", "test/runners/node.mjs"], /# pass 2\n# fail 2\n/],
-  Jest: [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(jest)], /2 failed, 1 skipped, 2 passed/],
-  Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/runners", "--testTimeout=240000"], /2 failed \| 2 passed/],
+  "node:test": [["--test-reporter=tap", "test/runners/node.mjs"], /# pass 4\n# fail 4\n/],
+  "node:test with a suite": [["--test-reporter=tap", "test/runners/node.mjs", "suite"], /# pass 4\n# fail 4\n/],
+  Jest: [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(jest)], /4 failed, 1 skipped, 4 passed/],
+  Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/runners", "--testTimeout=240000"], /4 failed \| 4 passed/],
 };
 
 for (const [name, [args, counts]] of Object.entries(RUNNERS)) {
@@ -17,7 +18,9 @@ for (const [name, [args, counts]] of Object.entries(RUNNERS)) {
     const output = `${stdout}${stderr}`;
     assert.equal(status, 1, output);
     assert.match(output, counts);
-    assert.equal(output.match(/what klamm saw/g)?.length, 2, output);
+    assert.equal(output.match(/what klamm saw/g)?.length, 4, output);
+    assert.match(output, /deleted: 1 record in 1 partition/);
+    assert.match(output, /the application unseen has failed: Error: on purpose/);
     assert.match(output, /fault rules:[\s#]+fault 1 \(own\) never applied/);
     assert.match(output, /fault rules:[\s#]+fault 2 \(unused\) never applied/);
     assert.doesNotMatch(output, /earlier/);

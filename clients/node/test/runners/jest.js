@@ -1,4 +1,4 @@
-/* global jest, test */
+/* global afterEach, jest, test */
 "use strict";
 
 const { start } = require("klamm");
@@ -9,4 +9,4 @@ function fakeTimers() {
 }
 
 test.skip("is skipped", () => {});
-require("./cases.js")({ test, start, fakeTimers });
+require("./cases.js")({ test, afterEach, start, fakeTimers });

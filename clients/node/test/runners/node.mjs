@@ -1,4 +1,4 @@
-import { mock, test } from "node:test";
+import { afterEach, describe, mock, test } from "node:test";
 import { start } from "klamm";
 import "klamm/node-test";
 import cases from "./cases.js";
@@ -9,4 +9,7 @@ function fakeTimers() {
 }
 
 test("is skipped", (t) => t.skip());
-cases({ test, start, fakeTimers });
+const declare = () => cases({ test, afterEach, start, fakeTimers });
+// The after-each hooks of a suite run before klamm's, and those of the file after it.
+if (process.argv.includes("suite")) describe("cases", declare);
+else declare();

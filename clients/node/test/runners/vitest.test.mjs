@@ -1,4 +1,4 @@
-import { test, vi } from "vitest";
+import { afterEach, test, vi } from "vitest";
 import { start } from "klamm";
 import "klamm/vitest";
 import cases from "./cases.js";
@@ -9,4 +9,4 @@ function fakeTimers() {
 }
 
 test("is skipped", ({ skip }) => skip());
-cases({ test, start, fakeTimers });
+cases({ test, afterEach, start, fakeTimers });

@@ -1,0 +1,235 @@
+// `cluster.run`: runs the application under test, and turns its crash into the error of the test's current wait.
+"use strict";
+
+const path = require("node:path");
+const { ControlError } = require("./embedded.js");
+const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
+const { resolvesWithin, timeoutMs } = require("./time.js");
+
+const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
+const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER"];
+const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
+const NAME_MAX = 100;
+
+/** The applications of one cluster. */
+class Supervisor {
+  #cluster;
+  #applications = new Set();
+  /** The errors that nothing has reported yet, by application. */
+  #crashes = new Map();
+  /** For each running wait, the function that ends it with an error. */
+  #waits = new Set();
+  #isClosed = false;
+
+  constructor(cluster) {
+    this.#cluster = cluster;
+  }
+
+  async run(what, options, isOfTest) {
+    const { name, launch } = typeof what === "function" ? ofFunction(what, options) : ofCommand(what, options, this.#cluster);
+    const application = new Application(this, `the application${name && ` ${name}`}`, launch, isOfTest);
+    await application.restart();
+    return application;
+  }
+
+  starting(application) {
+    if (this.#isClosed) throw new ApplicationError(`cannot start ${application.name}: the cluster has been stopped`);
+    this.#applications.add(application);
+  }
+
+  async note(text, isCause = false) {
+    // Buffer.from replaces lone surrogates, which klamm refuses.
+    await this.#cluster.note(String(Buffer.from(text)), { isCause }).catch(() => {}); // the cluster has stopped
+  }
+
+  crashed(application, error) {
+    if (this.#waits.size === 0) this.#crashes.set(application, error);
+    for (const fail of [...this.#waits]) fail(error);
+  }
+
+  throwCrash(application) {
+    const error = this.#crashes.get(application);
+    if (this.#crashes.delete(application)) throw error;
+  }
+
+  /** Calls `wait` with an AbortSignal. If an application has crashed, or crashes meanwhile, rejects with its error. */
+  guard(wait) {
+    return new Promise((resolve, reject) => {
+      for (const application of this.#crashes.keys()) this.throwCrash(application);
+      const controller = new AbortController();
+      const settled = (settle) => (outcome) => {
+        this.#waits.delete(fail);
+        controller.abort();
+        settle(outcome);
+      };
+      const fail = settled(reject);
+      this.#waits.add(fail);
+      wait(controller.signal).then(settled(resolve), (error) => fail(this.#explained(error)));
+    });
+  }
+
+  /** Adds the last output of the running commands to a timeout, because they may have logged the reason. */
+  #explained(error) {
+    if (!(error instanceof ControlError) || error.status !== 408) return error;
+    const outputs = [...this.#applications].map((application) => application.lastOutput()).filter(Boolean);
+    return outputs.length === 0 ? error : new ControlError([error.message, ...outputs].join("\n"), 408, error.saw);
+  }
+
+  /** Stops the applications that tests have started. Returns the texts of all failures that nothing has reported. */
+  endTest() {
+    return this.#stop((application) => application.isOfTest);
+  }
+
+  /** Stops all applications, and returns their failures like `endTest`. */
+  close() {
+    this.#isClosed = true;
+    return this.#stop(() => true);
+  }
+
+  async #stop(isDue) {
+    const failures = [];
+    for (const application of [...this.#applications].reverse()) {
+      try {
+        if (isDue(application) && this.#applications.delete(application)) await application.stop();
+        this.throwCrash(application);
+      } catch (error) {
+        failures.push(`${application.name} has failed: ${error instanceof ApplicationError ? error.message : error.stack}`);
+      }
+    }
+    return failures;
+  }
+}
+
+class Application {
+  #supervisor;
+  #newLaunch;
+  #launch;
+  /** Resolves to the launch's result, once the timeline and the waits know how it has ended. */
+  #ended = Promise.resolve();
+  #isRunning = false;
+  #restarting = Promise.resolve();
+
+  constructor(supervisor, name, newLaunch, isOfTest) {
+    Object.assign(this, { name, isOfTest });
+    this.#supervisor = supervisor;
+    this.#newLaunch = newLaunch;
+  }
+
+  get isRunning() {
+    return this.#isRunning;
+  }
+
+  get output() {
+    return this.#launch.output ?? "";
+  }
+
+  get pid() {
+    return this.#launch.pid;
+  }
+
+  lastOutput() {
+    const lines = this.#isRunning && this.#launch.lastLines?.();
+    return lines ? `The last output of ${this.name}:\n${lines}` : "";
+  }
+
+  async stop(options) {
+    const limitMs = timeoutMs(options?.timeout);
+    await this.#restarting;
+    await this.#stop(limitMs);
+  }
+
+  async kill() {
+    if (!this.#launch.kill) throw new TypeError(`kill needs a command, but ${this.name} is a function in the test's process`);
+    await this.#restarting;
+    await this.#kill();
+  }
+
+  async restart(options) {
+    const limitMs = timeoutMs(options?.timeout);
+    const restarted = this.#restarting.then(() => this.#stop(limitMs)).then(() => this.#start());
+    this.#restarting = restarted.catch(() => {});
+    await restarted;
+  }
+
+  async wait(options) {
+    const limitMs = timeoutMs(options?.timeout);
+    await this.#restarting;
+    const ended = this.#ended;
+    if (!(await resolvesWithin(ended, limitMs))) throw new ApplicationError(`${this.name} is still running after ${limitMs / 1000} s`);
+    this.#supervisor.throwCrash(this);
+    return ended;
+  }
+
+  [DISPOSE]() {
+    return this.stop();
+  }
+
+  async #start() {
+    this.#supervisor.starting(this);
+    await this.#supervisor.note(`${this.name} starts`);
+    this.#launch = await this.#newLaunch();
+    this.#isRunning = true;
+    this.#ended = this.#follow(this.#launch);
+  }
+
+  async #follow(launch) {
+    const { result, error } = await launch.outcome;
+    if (error) {
+      const [first, ...others] = String(error.message).split("\n");
+      const summary = error instanceof ApplicationError ? [first, ...others.slice(-1)].join(" ") : `${error.name}: ${first}`;
+      await this.#supervisor.note(`T${this.name.slice(1)} has crashed: ${summary}`, true);
+      this.#supervisor.crashed(this, error);
+    } else if (!launch.isStopping) {
+      await this.#supervisor.note(`${this.name} has ended without an error`);
+    }
+    this.#isRunning = false;
+    return result;
+  }
+
+  async #stop(limitMs) {
+    const launch = this.#launch;
+    if (launch && !launch.isStopping) {
+      launch.isStopping = true;
+      if (this.#isRunning) await this.#supervisor.note(`the test stops ${this.name}`);
+      launch.interrupt(); // even a function that has returned may have left a listener on its signal
+    }
+    if (this.#isRunning && !(await resolvesWithin(this.#ended, limitMs))) {
+      if (launch.kill) await this.#kill();
+      throw new ApplicationError(`${this.name} did not stop within ${limitMs / 1000} s: ${launch.hint}`);
+    }
+    this.#supervisor.throwCrash(this);
+  }
+
+  async #kill() {
+    if (!this.#isRunning) return;
+    this.#launch.isStopping = true;
+    this.#launch.kill();
+    await resolvesWithin(this.#ended, Infinity);
+    await this.#supervisor.note(`the test has killed ${this.name}`);
+  }
+}
+
+function ofFunction(main, options) {
+  if (Object.keys(options ?? {}).length > 0) {
+    throw new TypeError("the options env and cwd need a command: a function shares them with the test");
+  }
+  return { name: main.name, launch: () => new FunctionLaunch(main) };
+}
+
+function ofCommand(command, options, { bootstrapServers, registry }) {
+  if (!Array.isArray(command) || command.length === 0) {
+    throw new TypeError('run needs a function that it can call, or a command as an array such as ["node", "billing.js"]');
+  }
+  const { env: own = {}, cwd, ...others } = options ?? {};
+  for (const key of Object.keys(others)) throw new TypeError(`run has no option ${key}; it takes env and cwd`);
+  const filled = (word) => String(word).replaceAll("{bootstrap_servers}", bootstrapServers);
+  const words = command.map(filled);
+  const env = { PYTHONUNBUFFERED: "1", ...process.env };
+  for (const name of ADDRESS_VARIABLES) env[name] = bootstrapServers;
+  for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
+  for (const [name, value] of Object.entries(own)) env[name] = value === undefined ? value : filled(value);
+  const shown = [path.basename(words[0]), ...words.slice(1)].join(" ").split("\n")[0].slice(0, NAME_MAX);
+  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }) };
+}
+
+module.exports = { DISPOSE, Supervisor };

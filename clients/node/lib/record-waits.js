@@ -1,0 +1,50 @@
+// Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster.
+"use strict";
+
+const { inspect } = require("node:util");
+const { ControlError } = require("./embedded.js");
+const { now, sleep, timeoutMs } = require("./time.js");
+
+const POLL_MS = 20;
+
+/** Runs `records` with a function as `where`. It ends early if `signal` is aborted. */
+async function matchingRecords(cluster, topic, { where, count, timeout, ...reading }, signal) {
+  const [wanted, limitMs] = [count ?? 1, timeoutMs(timeout)];
+  if (!Number.isInteger(wanted) || wanted < 0) throw new TypeError(`count must be a whole number from 0, not ${count}`);
+  const deadline = now() + limitMs;
+  const verdicts = new Map();
+  for (;;) {
+    const began = now();
+    let missing;
+    const records = await cluster.records(topic, { ...reading, timeout: limitMs }).catch((error) => {
+      if (error.status !== 404 || wanted === 0) throw error;
+      missing = error.message; // the application may still create the topic
+      return [];
+    });
+    const matching = [];
+    for (const record of records) {
+      const id = `${record.partition} ${record.offset} ${record.timestamp}`;
+      if (!verdicts.has(id)) verdicts.set(id, Boolean(await where(record)));
+      if (verdicts.get(id)) matching.push(record);
+    }
+    if (matching.length >= wanted) return matching;
+    if (now() >= deadline) {
+      const reason = missing ?? shortage(topic, matching.length, wanted, records);
+      const message = `records timed out after ${limitMs / 1000} s: ${reason}`;
+      await cluster.note(message, { topic });
+      throw new ControlError(message, 408, { topic, records: matching.length });
+    }
+    // Reading a large topic again and again must leave the application time to run.
+    await sleep(Math.max(Math.min(Math.max(POLL_MS, now() - began), deadline - now()), 0));
+    signal.throwIfAborted();
+  }
+}
+
+function shortage(topic, count, wanted, records) {
+  const shown = (data, length) => inspect(Buffer.isBuffer(data) ? String(data) : data, { breakLength: Infinity }).slice(0, length);
+  const last = records.at(-1);
+  const example = last ? `; the last one has the key ${shown(last.key, 80)} and the value ${shown(last.value, 200)}` : "";
+  return `topic ${topic} has ${count} of ${wanted} matching records, among ${records.length} committed records${example}`;
+}
+
+module.exports = { matchingRecords };

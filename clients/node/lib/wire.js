@@ -1,0 +1,85 @@
+// Converts between the package's forms (camel case, milliseconds, Buffers) and those of the control port.
+"use strict";
+
+const { types } = require("node:util");
+
+/** The keys below these are names of topics and settings, the content of records, or fields of Kafka's protocol. */
+const VERBATIM = new Set(["partitions", "key", "value", "client_config", "client_properties", "request", "response"]);
+/** The arguments that hold the test's own data. */
+const DATA = ["key", "value", "values", "headers", "where"];
+
+/** Returns the arguments of a control or a rule, or the fields of a record, as klamm reads them. */
+function toArguments(given) {
+  if (!isObject(given)) return toData(given);
+  const args = snakeCase(given);
+  for (const key of ["timeout", "by"]) if (typeof args[key] === "number") args[key] /= 1000;
+  for (const key of DATA) if (args[key] !== undefined) args[key] = toData(args[key], key);
+  if (typeof args.records === "object") args.records = mapped(args.records, toArguments);
+  if (isObject(args.control)) args.control = toArguments(args.control);
+  return args;
+}
+
+/** Returns the options of a cluster as `klamm embed` reads them. */
+function toSpec(options) {
+  const spec = snakeCase(options);
+  for (const key of ["topics", "faults"]) if (Array.isArray(spec[key])) spec[key] = spec[key].map(toArguments);
+  if (isObject(spec.seed)) spec.seed = { ...spec.seed, topics: mapped(spec.seed.topics, toArguments) };
+  return spec;
+}
+
+function mapped(items, convert) {
+  return Array.isArray(items) ? items.map(convert) : toData(items);
+}
+
+/** Replaces bytes with their JSON form, and refuses what JSON.stringify would silently turn into null or {}. */
+function toData(data, name = "the data") {
+  if (data === undefined) return data;
+  function replace(key, value) {
+    const original = this[key];
+    if (types.isUint8Array(original)) return { base64: Buffer.from(original).toString("base64") };
+    const kind = Object.prototype.toString.call(value).slice(8, -1);
+    const isPlain = kind === "Number" ? Number.isFinite(value) : /^(Object|Array|String|Boolean|Null|Undefined)$/.test(kind);
+    if (isPlain) return value;
+    throw new TypeError(`${name} contains ${kind === "Number" ? value : `a ${kind}`}, which JSON cannot express: convert it first`);
+  }
+  return JSON.parse(JSON.stringify(data, replace));
+}
+
+/** Turns the parts of a listed record that are not decoded into Buffers. */
+function toRecord(record, decode) {
+  const isJson = decode === "json";
+  const isShownBytes = (shown) => typeof shown === "string" || (isObject(shown) && `${Object.keys(shown)}` === "base64");
+  const hasRawKey = !record.keySchema && (!isJson || isShownBytes(record.key));
+  const hasRawValue = !record.valueSchema && (!isJson || (record.error && isShownBytes(record.value)));
+  return {
+    ...record,
+    key: hasRawKey ? bytes(record.key) : record.key,
+    value: hasRawValue ? bytes(record.value) : record.value,
+    headers: record.headers.map(({ name, value }) => ({ name, value: bytes(value) })),
+  };
+}
+
+function bytes(shown) {
+  if (shown === null) return null;
+  return typeof shown === "string" ? Buffer.from(shown) : Buffer.from(shown.base64, "base64");
+}
+
+function isObject(value) {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}
+
+function snakeCase(object) {
+  const renamed = (key) => key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return Object.fromEntries(Object.entries(object).map(([key, value]) => [renamed(key), value]));
+}
+
+function camelCase(value) {
+  if (Array.isArray(value)) return value.map(camelCase);
+  if (typeof value !== "object" || value === null) return value;
+  const renamed = (key) => key.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase());
+  return Object.fromEntries(
+    Object.entries(value).map(([key, inner]) => [renamed(key), VERBATIM.has(key) ? inner : camelCase(inner)]),
+  );
+}
+
+module.exports = { camelCase, isObject, toArguments, toRecord, toSpec };
