@@ -14,6 +14,8 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
 
 /** The controls of a cluster. Each returns when its effect holds on all running nodes, or throws ControlException. */
 public abstract class Controls {
@@ -25,11 +27,20 @@ public abstract class Controls {
     public record Advanced(long expiredMembers, long keptMembers, long abortedTransactions, long deletedRecords) {
     }
 
+    /** The effects of {@link #advanceWithDetails}. */
+    public record AdvanceDetails(long expiredMembers, long keptMembers, long abortedTransactions, long deletedRecords,
+            long expiredOffsets) {
+    }
+
+    /** The effects of {@link #expireTokens}. OAuth tokens cannot be counted. */
+    public record ExpiredTokens(long sessions, long delegationTokens) {
+    }
+
     /** What {@link #node} does. */
     public enum NodeAction { KILL, STOP, START, RESTART }
 
     private static final Duration DEFAULT_TIMEOUT = Duration.ofSeconds(10);
-    private static final Duration RESET_TIMEOUT = Duration.ofSeconds(30);
+    private static final Duration LONG_TIMEOUT = Duration.ofSeconds(30);
     private static final Duration RESPONSE_GRACE = Duration.ofSeconds(30);
 
     Controls() {
@@ -64,6 +75,16 @@ public abstract class Controls {
             protected void added(Fault fault) {
                 Controls.this.added(fault);
             }
+
+            @Override
+            protected void resetting() {
+                Controls.this.resetting();
+            }
+
+            @Override
+            <T> T guarded(Supplier<T> wait) {
+                return Controls.this.guarded(wait);
+            }
         };
     }
 
@@ -84,6 +105,70 @@ public abstract class Controls {
     public void createTopic(String topic, int partitions, int replicationFactor, Map<String, ?> config) {
         call("create_topic", "topic", topic, "partitions", partitions, "replication_factor", replicationFactor,
                 "config", config);
+    }
+
+    /** Adds partitions until the topic has {@code total}. */
+    public void addPartitions(String topic, int total) {
+        call("add_partitions", "topic", topic, "total", total);
+    }
+
+    public void deleteTopic(String topic) {
+        call("delete_topic", "topic", topic);
+    }
+
+    /** Deletes all records of a topic, as retention does. */
+    public void deleteRecords(String topic) {
+        call("delete_records", "topic", topic);
+    }
+
+    /** Deletes the records before an offset, in one partition or with null in all. */
+    public void deleteRecords(String topic, Integer partition, long before) {
+        call("delete_records", "topic", topic, "partition", partition, "before", before);
+    }
+
+    /** Writes one record. {@link Batch} lists the types that a value can have. Fault rules do not apply. */
+    public Produced produce(String topic, Object value) {
+        return produce(Batch.to(topic).value(value));
+    }
+
+    public Produced produce(String topic, Object key, Object value) {
+        return produce(Batch.to(topic).key(key).value(value));
+    }
+
+    public Produced produce(Batch batch) {
+        return Produced.of(Json.object(control("produce", batch.arguments)));
+    }
+
+    /** Commits an open transaction, such as one of {@link #produce(Batch)} or of a killed application. */
+    public void commitTransaction(String transactionalId) {
+        call("end_transaction", "transactional_id", transactionalId);
+    }
+
+    public void abortTransaction(String transactionalId) {
+        call("end_transaction", "transactional_id", transactionalId, "commit", false);
+    }
+
+    /** Sets the committed offsets of a group that has no members, in one topic or with null in all of its topics. */
+    public GroupOffsets seek(String group, String topic, Position to) {
+        return GroupOffsets.of(call("seek", "group", group, "topic", topic, "to", to.argument));
+    }
+
+    public GroupOffsets seek(String group, String topic, int partition, Position to) {
+        return GroupOffsets.of(call("seek", "group", group, "topic", topic, "partition", partition, "to", to.argument));
+    }
+
+    /** Returns a group's committed offset and lag in each partition. */
+    public GroupOffsets offsets(String group) {
+        return offsets(group, null);
+    }
+
+    public GroupOffsets offsets(String group, String topic) {
+        return GroupOffsets.of(call("offsets", "group", group, "topic", topic));
+    }
+
+    /** Lists what clients have sent since the last reset, and what they got back. */
+    public RequestLog requests(RequestQuery query) {
+        return RequestLog.of(Json.object(control("requests", query.arguments)));
     }
 
     /** Waits until a group is stable with so many members, and reads all its partitions. */
@@ -124,6 +209,43 @@ public abstract class Controls {
         return rows("records", "topic", topic, "decode", true);
     }
 
+    /** Waits for the committed records that a query asks for, and returns them. */
+    public List<TopicRecord> records(RecordQuery query) {
+        return find(query, false, null).stream().map(TopicRecord::of).toList();
+    }
+
+    /** Waits for the committed records that also match a predicate, by default for one. */
+    public List<TopicRecord> records(RecordQuery query, Predicate<TopicRecord> predicate) {
+        return find(query, false, row -> predicate.test(TopicRecord.of(row))).stream().map(TopicRecord::of).toList();
+    }
+
+    public List<Map<String, Object>> decodedRecords(RecordQuery query) {
+        return find(query, true, null);
+    }
+
+    public List<Map<String, Object>> decodedRecords(RecordQuery query, Predicate<Map<String, Object>> predicate) {
+        return find(query, true, predicate);
+    }
+
+    /**
+     * Returns records like {@link #decodedRecords}, but also decodes plain JSON, and works without the registry.
+     * Integers are Long, and other numbers BigDecimal. If a value is not JSON, the record has the key "error".
+     */
+    public List<Map<String, Object>> jsonRecords(RecordQuery query) {
+        return find(query, "json", null);
+    }
+
+    public List<Map<String, Object>> jsonRecords(RecordQuery query, Predicate<Map<String, Object>> predicate) {
+        return find(query, "json", predicate);
+    }
+
+    private List<Map<String, Object>> find(RecordQuery query, Object decode, Predicate<Map<String, Object>> predicate) {
+        Map<String, Object> arguments = decode.equals(false) ? query.arguments
+                : Json.with(query.arguments, "decode", decode);
+        return predicate == null ? Json.objects(control("records", arguments))
+                : new RecordPoll(this, arguments).await(predicate);
+    }
+
     /** Who has joined, left or was removed, and why the group has rebalanced. With null, for all groups. */
     public List<Event> events(String group) {
         return rows("events", "group", group).stream().map(row -> new Event(
@@ -131,13 +253,33 @@ public abstract class Controls {
                 Json.string(row, "text"), Json.string(row, "member_id"), Json.string(row, "client_id"))).toList();
     }
 
-    /** Requests with errors, events of groups, warnings and fault rules since the last reset, for people. */
+    /** Explains a failed test: likely causes, a timeline, the topics and groups, and the requests with errors. */
     public String report() {
         return report(Instant.EPOCH);
     }
 
     public String report(Instant since) {
         return Json.string(call("report", "since", since.toEpochMilli()), "text");
+    }
+
+    /** Returns the report as data. With a timeout of zero, it is cheap and lacks the causes, topics and groups. */
+    public Report reportDetails(Instant since) {
+        return Report.of(call("report", "since", since.toEpochMilli()));
+    }
+
+    /** Adds a line to the report's timeline. */
+    public void note(String text) {
+        note(text, false, null);
+    }
+
+    /**
+     * Adds a line to the report's timeline.
+     *
+     * @param isCause whether to list the line among the likely causes too
+     * @param topic null, or a topic whose records the test has waited for in vain; the report looks for the reason
+     */
+    public void note(String text, boolean isCause, String topic) {
+        call("note", "text", text, "is_cause", isCause, "topic", topic);
     }
 
     public Fault fault(Rule rule) {
@@ -182,11 +324,44 @@ public abstract class Controls {
         call("node", "id", id, "do", action.name().toLowerCase(Locale.ROOT));
     }
 
+    /** Kills all nodes at once. They keep their data and ports. */
+    public void outage() {
+        call("outage");
+    }
+
+    /** Starts all nodes that are not running, and waits up to 30 s until every partition has a leader again. */
+    public void endOutage() {
+        call("end_outage");
+    }
+
+    /** Expires the SASL sessions of the users that match a pattern such as "*". Returns the number of sessions. */
+    public long expireSessions(String userPattern) {
+        return expireSessions(userPattern, "*");
+    }
+
+    public long expireSessions(String userPattern, String clientIdPattern) {
+        return Json.number(call("expire_sessions", "user", userPattern, "client_id", clientIdPattern), "sessions");
+    }
+
+    /** Expires the OAuth and delegation tokens of the users that match a pattern, together with their sessions. */
+    public ExpiredTokens expireTokens(String userPattern) {
+        Map<String, Object> counts = call("expire_tokens", "user", userPattern);
+        return new ExpiredTokens(Json.number(counts, "sessions"), Json.number(counts, "delegation_tokens"));
+    }
+
     /** Makes all that exists now older. Members that are alive stay in their groups. */
     public Advanced advance(Duration by) {
         Map<String, Object> counts = call("advance", "by", seconds(by));
         return new Advanced(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
                 Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"));
+    }
+
+    /** Advances like {@link #advance}, and also counts the committed offsets that have expired. */
+    public AdvanceDetails advanceWithDetails(Duration by) {
+        Map<String, Object> counts = call("advance", "details", true, "by", seconds(by));
+        return new AdvanceDetails(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
+                Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"),
+                Json.number(counts, "expired_offsets"));
     }
 
     /** Compacts a topic now. Returns the number of removed records. */
@@ -205,6 +380,21 @@ public abstract class Controls {
 
     /** Runs a control by its name. Returns its whole result as maps, lists, strings, numbers and booleans. */
     public Object control(String name, Map<String, ?> arguments) {
+        if (name.equals("reset") || name.equals("restore")) {
+            resetting();
+        }
+        return isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
+    }
+
+    /** Returns whether a control waits for the application. With 0 hits, "wait" only reads the state of a rule. */
+    private static boolean isWait(String name, Map<String, ?> arguments) {
+        if (name.equals("records")) {
+            return arguments.get("where") != null || !String.valueOf(arguments.get("count")).matches("null|0");
+        }
+        return name.equals("wait") && !String.valueOf(arguments.get("hits")).equals("0");
+    }
+
+    Object send(String name, Map<String, ?> arguments) {
         Map<String, Object> all = new LinkedHashMap<>(arguments);
         if (all.put("timeout", seconds(timeout(name))) != null) {
             throw new IllegalArgumentException("use within(Duration) to set the timeout of a control");
@@ -249,8 +439,17 @@ public abstract class Controls {
     protected void added(Fault fault) {
     }
 
+    /** Is called before a reset or a restore. */
+    protected void resetting() {
+    }
+
+    /** Runs a wait, which the crash of an application can end. */
+    <T> T guarded(Supplier<T> wait) {
+        return wait.get();
+    }
+
     Duration timeout(String control) {
-        return control.equals("reset") ? RESET_TIMEOUT : DEFAULT_TIMEOUT;
+        return control.equals("reset") || control.equals("end_outage") ? LONG_TIMEOUT : DEFAULT_TIMEOUT;
     }
 
     Map<String, Object> call(String name, Object... pairs) {

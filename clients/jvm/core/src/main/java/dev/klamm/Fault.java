@@ -35,7 +35,7 @@ public final class Fault implements AutoCloseable {
         }
     }
 
-    /** Removes the rule. Throws AssertionError, once, if it is not optional and has never applied. */
+    /** Removes the rule. Throws AssertionError, once, if its control failed, or it is required and never applied. */
     @Override
     public synchronized void close() {
         if (isChecked) {
@@ -43,7 +43,9 @@ public final class Fault implements AutoCloseable {
         }
         isChecked = true;
         clear();
-        if (hits() + Json.number(lastState, "hits_before_reset") == 0 && !(Boolean) lastState.get("is_optional")) {
+        boolean isUnused = hits() + Json.number(lastState, "hits_before_reset") == 0;
+        boolean hasFailed = !lastState.getOrDefault("failure", "").equals("");
+        if (hasFailed || isUnused && !(Boolean) lastState.get("is_optional")) {
             throw new AssertionError(lastState.get("text"));
         }
     }

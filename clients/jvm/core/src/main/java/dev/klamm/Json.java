@@ -1,13 +1,24 @@
 package dev.klamm;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.lang.reflect.Array;
+import java.lang.reflect.RecordComponent;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.nio.ByteBuffer;
+import java.nio.file.Path;
+import java.time.Instant;
+import java.time.temporal.TemporalAccessor;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 
 /** JSON as maps, lists, strings, numbers and booleans. A library could conflict with the application's version. */
 final class Json {
@@ -29,6 +40,59 @@ final class Json {
         return object;
     }
 
+    /** Returns a copy of an object with one more field. */
+    static Map<String, Object> with(Map<String, ?> object, String name, Object value) {
+        Map<String, Object> changed = new LinkedHashMap<>(object);
+        changed.put(name, value);
+        return changed;
+    }
+
+    /** Copies a test's own data for {@link #write}, which would turn an unknown object into its string. */
+    static Object data(Object value) {
+        if (value == null || value instanceof Number || value instanceof Boolean) {
+            return value;
+        } else if (value instanceof byte[] bytes) {
+            return Map.of("base64", Base64.getEncoder().encodeToString(bytes));
+        } else if (value instanceof ByteBuffer buffer) {
+            byte[] bytes = new byte[buffer.remaining()];
+            buffer.duplicate().get(bytes);
+            return data(bytes);
+        } else if (value instanceof Map<?, ?> map) {
+            Map<String, Object> object = new LinkedHashMap<>();
+            map.forEach((name, item) -> object.put("" + name, data(item)));
+            return object;
+        } else if (value instanceof Collection<?> items) {
+            return items.stream().map(Json::data).toList();
+        } else if (value.getClass().isArray()) {
+            return IntStream.range(0, Array.getLength(value)).mapToObj(i -> data(Array.get(value, i))).toList();
+        } else if (value instanceof Record) {
+            return components(value);
+        } else if (value instanceof CharSequence || value instanceof Character || value instanceof Enum
+                || value instanceof UUID || value instanceof TemporalAccessor || value instanceof Path) {
+            return value.toString();
+        }
+        throw new IllegalArgumentException("klamm cannot write a " + value.getClass().getName()
+                + " as JSON: serialize it first, or pass a Map or a Java record");
+    }
+
+    private static Map<String, Object> components(Object record) {
+        Map<String, Object> object = new LinkedHashMap<>();
+        for (RecordComponent component : record.getClass().getRecordComponents()) {
+            try {
+                component.getAccessor().trySetAccessible();
+                object.put(component.getName(), data(component.getAccessor().invoke(record)));
+            } catch (ReflectiveOperationException error) {
+                throw new IllegalArgumentException("klamm cannot read " + component + ": serialize it first", error);
+            }
+        }
+        return object;
+    }
+
+    /** Replaces lone surrogates, which klamm refuses. */
+    static String wellFormed(String text) {
+        return new String(text.getBytes(UTF_8), UTF_8);
+    }
+
     @SuppressWarnings("unchecked")
     static Map<String, Object> object(Object value) {
         return (Map<String, Object>) value;
@@ -46,6 +110,19 @@ final class Json {
         return (String) object(object).get(name);
     }
 
+    static List<String> strings(Object object, String name) {
+        return ((List<?>) object(object).get(name)).stream().map(String::valueOf).toList();
+    }
+
+    /** Reads milliseconds since the epoch, which can have a fraction or be null. */
+    static Instant time(Object object, String name) {
+        Object millis = object(object).get(name);
+        if (millis instanceof BigDecimal exact) {
+            return Instant.EPOCH.plusNanos(exact.movePointRight(6).longValue());
+        }
+        return millis == null ? null : Instant.ofEpochMilli((Long) millis);
+    }
+
     static String write(Object value) {
         if (value instanceof Map<?, ?> map) {
             return map.entrySet().stream().map(entry -> write("" + entry.getKey()) + ":" + write(entry.getValue()))
@@ -56,6 +133,9 @@ final class Json {
         }
         if (value == null || value instanceof Number || value instanceof Boolean) {
             return String.valueOf(value);
+        }
+        if (value instanceof byte[]) {
+            return write(data(value));
         }
         StringBuilder quoted = new StringBuilder("\"");
         for (char c : value.toString().toCharArray()) {

@@ -4,7 +4,10 @@ import java.net.URI;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * A Kafka-compatible cluster in a child process. It ends with {@link #close}, or with this JVM, even if that is killed.
@@ -21,9 +24,11 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
+    private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
 
     private final Options options;
     private volatile Child child;
+    private volatile Supervisor supervisor = new Supervisor(this);
 
     /** A cluster that starts with {@link #launch}. */
     protected Klamm(Options options) {
@@ -46,7 +51,17 @@ public class Klamm extends Controls implements AutoCloseable {
         return List.copyOf(RUNNING);
     }
 
+    /**
+     * Calls a listener before any cluster of this JVM is reset or restored, so that a test framework can save the
+     * report. Returns the function that removes the listener.
+     */
+    public static Runnable beforeEachReset(Consumer<Klamm> listener) {
+        RESET_LISTENERS.add(listener);
+        return () -> RESET_LISTENERS.remove(listener);
+    }
+
     protected final synchronized void launch() {
+        supervisor = new Supervisor(this);
         child = new Child(Executable.command(System.getenv()), options);
         RUNNING.add(this);
     }
@@ -84,9 +99,76 @@ public class Klamm extends Controls implements AutoCloseable {
         return URI.create(Json.string(ready(), "control"));
     }
 
-    /** Returns when the process has ended. Can be called again. */
+    /**
+     * Runs the application under test on a thread, which is interrupted to stop it. If the task throws, the current or
+     * next wait throws an {@link ApplicationException}.
+     *
+     * <pre>{@code
+     * klamm.run(() -> Billing.serve(klamm.clientProperties()));
+     * }</pre>
+     */
+    public Application run(Application.Task task) {
+        return run(task, null);
+    }
+
+    /** Runs a task that a callback stops instead of an interruption: {@code run(billing::serve, billing::stop)}. */
+    public Application run(Application.Task task, Runnable stop) {
+        Objects.requireNonNull(task, "task");
+        String place = StackWalker.getInstance().walk(frames -> frames
+                .filter(frame -> !frame.getClassName().equals(Klamm.class.getName())).findFirst()
+                .map(frame -> frame.getFileName() + ":" + frame.getLineNumber()).orElse("the test"));
+        return startApplication("from " + place, () -> new TaskLaunch(task, stop));
+    }
+
+    /**
+     * Runs the application under test as a process, and copies its output to System.out. An exit status other than 0 is
+     * a crash. The process gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS and SPRING_KAFKA_BOOTSTRAP_SERVERS.
+     *
+     * @throws ApplicationException if the command cannot be started
+     */
+    public Application run(Command command) {
+        String registry = ready().get(Service.REGISTRY.key()) == null ? null : url(Service.REGISTRY);
+        Command completed = command.forCluster(bootstrapServers(), registry);
+        return startApplication("`" + completed + "`", () -> new CommandLaunch(completed));
+    }
+
+    private Application startApplication(String name, Supplier<Launch> newLaunch) {
+        ready();
+        Application application = new Application(supervisor, name, newLaunch);
+        application.restart();
+        launched(application);
+        return application;
+    }
+
+    /** Is called for each new application. */
+    protected void launched(Application application) {
+    }
+
     @Override
-    public synchronized void close() {
+    protected void resetting() {
+        RESET_LISTENERS.forEach(listener -> listener.accept(this));
+    }
+
+    @Override
+    <T> T guarded(Supplier<T> wait) {
+        return supervisor.guard(wait);
+    }
+
+    /**
+     * Stops the applications, and returns when the process has ended. Can be called again.
+     *
+     * @throws ApplicationException if an application has crashed unnoticed, or does not stop
+     */
+    @Override
+    public void close() {
+        try {
+            supervisor.close();
+        } finally {
+            stopChild();
+        }
+    }
+
+    private synchronized void stopChild() {
         if (child != null) {
             RUNNING.remove(this);
             child.stop();

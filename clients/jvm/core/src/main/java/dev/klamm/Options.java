@@ -39,6 +39,19 @@ public final class Options {
         return adding("topics", List.of(topics));
     }
 
+    /**
+     * Adds a topic with the keys of a topic in a seed file, such as "partitions", "config" and "records". For example:
+     * {@code topic("prices", Map.of("records", List.of(Map.of("key", "tea", "value", 350))))}.
+     */
+    public Options topic(String name, Map<String, ?> keys) {
+        return adding("topics", List.of(Json.data(Json.with(keys, "name", name))));
+    }
+
+    /** Sets the content of a seed file, with the keys "topics" and "schemas", instead of {@link #seed}. */
+    public Options seedData(Map<String, ?> content) {
+        return with("seed", Json.data(content));
+    }
+
     /** A file with topics, schemas and records for the start. */
     public Options seed(Path file) {
         return with("seed", file);
@@ -136,6 +149,11 @@ public final class Options {
         return adding("faults", List.of(rules));
     }
 
+    /** Adds a fault rule for the start. By default, its hits have no limit. */
+    public Options fault(Rule rule) {
+        return adding("faults", List.of(rule.keys));
+    }
+
     /** Opens a control port for other programs: "9080" or "host:port". */
     public Options control(String address) {
         return with("control", address);
@@ -152,7 +170,7 @@ public final class Options {
         return new Options(changed, startTimeout);
     }
 
-    private Options adding(String name, List<String> items) {
+    private Options adding(String name, List<?> items) {
         List<Object> all = new ArrayList<>((List<?>) fields.getOrDefault(name, List.of()));
         all.addAll(items);
         return with(name, all);

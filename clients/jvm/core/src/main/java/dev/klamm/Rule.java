@@ -7,7 +7,8 @@ import java.util.Map;
 
 /**
  * A fault, and the requests to which it applies: {@code Rule.loseResponse().api("Produce").topic("orders")}. It applies
- * once, unless it has {@link #times} or {@link #nth}, or only counts. Each method returns a changed copy.
+ * once, unless it has {@link #times}, {@link #nth} or {@link #follower}, or only counts. Each method returns a changed
+ * copy.
  */
 public final class Rule {
     final Map<String, Object> keys;
@@ -19,6 +20,22 @@ public final class Rule {
     /** Responds with an error, such as "NOT_ENOUGH_REPLICAS". */
     public static Rule error(String name) {
         return new Rule(Json.of("do", "error", "error", name));
+    }
+
+    /** Responds with an error code. For the API "SchemaRegistry", it is an HTTP status such as 503. */
+    public static Rule errorCode(int code) {
+        return new Rule(Json.of("do", "error", "error", code));
+    }
+
+    /** Pauses the request and runs a control, in the syntax of {@code klamm control}: "expel billing". */
+    public static Rule run(String control) {
+        return new Rule(Json.of("do", "run", "control", control));
+    }
+
+    /** Pauses the request and runs a control, as in {@code run("expel", Map.of("group", "billing"))}. */
+    public static Rule run(String name, Map<String, ?> arguments) {
+        Object control = Json.data(Json.with(arguments, "name", name));
+        return new Rule(Json.of("do", "run", "control", control));
     }
 
     /** Closes the connection before the request takes effect. */
@@ -92,6 +109,21 @@ public final class Rule {
         return with("node", id);
     }
 
+    /** Selects the replica fetches of some brokers, such as "2", "2,3" or "*", instead of client requests. */
+    public Rule follower(String ids) {
+        return with("follower", ids);
+    }
+
+    /** Selects the requests of the API "SchemaRegistry" by their HTTP method. */
+    public Rule method(String name) {
+        return with("method", name);
+    }
+
+    /** Selects the requests of the API "SchemaRegistry" by their path. */
+    public Rule path(String pattern) {
+        return with("path", pattern);
+    }
+
     /** Such as "9", "5-9" or "9+". */
     public Rule version(String range) {
         return with("version", range);
@@ -114,6 +146,11 @@ public final class Rule {
     /** Delays, holds or drops the request, so that it has not taken effect. */
     public Rule onRequest() {
         return with("side", "request");
+    }
+
+    /** Runs the rule's control after the request has taken effect, and before the client gets the response. */
+    public Rule onResponse() {
+        return with("side", "response");
     }
 
     /** The request takes effect in spite of its error. */

@@ -84,9 +84,12 @@ class ControlsTest {
                 Rule.delay(Duration.ofMillis(5)).onRequest(), Rule.drop().times(0), Rule.count().nth("2+"),
                 Rule.cut(3).node(1).version("9+"), Rule.garble(1).topic("a").partition(0).probability(0.5),
                 Rule.throttle(9).group("a"), Rule.hold().transactionalId("a"),
+                Rule.run("expel billing").onResponse(),
                 Rule.error("NOT_ENOUGH_REPLICAS").topic("a").whole())) {
             klamm.fault(rule.clientId("nobody").optional());
         }
+        klamm.fault(Rule.count().follower("2,3").optional());
+        klamm.fault(Rule.errorCode(503).api("SchemaRegistry").method("POST").path("/subjects/*").optional());
         klamm.clearFaults();
     }
 

@@ -49,6 +49,8 @@ class StartTest {
             producer.send(new ProducerRecord<>("b", "Käse")).get();
             assertEquals("Käse", klamm.records("b").get(0).valueText());
             assertEquals(List.of(), klamm.records("a"));
+            assertTrue(klamm.expireSessions("*") > 0);
+            klamm.run(Command.of("sleep", "300")); // it ends with the cluster
             assertThrows(IllegalStateException.class, () -> klamm.url(Service.REST));
         }
         assertEquals(List.of(), ProcessHandle.current().children().toList());

@@ -1,13 +1,18 @@
 package dev.klamm.junit;
 
+import dev.klamm.Application;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Deque;
 import java.util.List;
+import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -20,16 +25,34 @@ import org.opentest4j.TestAbortedException;
  * @RegisterExtension static KlammExtension klamm = new KlammExtension();
  * }</pre>
  *
- * <p>A failed test prints what the brokers saw during it. The fault rules of a test end with it, and fail it if they
- * have never applied.
+ * <p>A failed test prints the cluster's report. A test's fault rules and applications end with it. The test fails if a
+ * rule has never applied, a rule's control has failed, or an application has crashed unnoticed.
  */
-public final class KlammExtension extends Klamm
-        implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
-    /** A test that is running, or a class, with the rules that were added in it. */
-    private record Scope(String id, Instant start, Thread thread, List<Fault> faults) {
+public final class KlammExtension extends Klamm implements
+        BeforeAllCallback, BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
+    /** A test that is running, or a class, with the rules and applications that were added in it. */
+    private static final class Scope {
+        final ExtensionContext context;
+        final Instant start = Instant.now().minusMillis(1);
+        final Thread thread = Thread.currentThread();
+        final Deque<Fault> faults = new ConcurrentLinkedDeque<>();
+        final Deque<Application> applications = new ConcurrentLinkedDeque<>();
+        final List<Throwable> failures = new ArrayList<>();
+        /** Whether the test's method is over, so that only its after-each methods remain. */
+        volatile boolean isOver;
+        String report;
+
+        Scope(ExtensionContext context) {
+            this.context = context;
+        }
+
+        boolean hasFailed() {
+            return context.getExecutionException().map(thrown -> !(thrown instanceof TestAbortedException))
+                    .orElse(!failures.isEmpty());
+        }
     }
 
-    private final List<Scope> scopes = new ArrayList<>();
+    private final List<Scope> scopes = new CopyOnWriteArrayList<>();
 
     public KlammExtension() {
         this(new Options());
@@ -46,34 +69,73 @@ public final class KlammExtension extends Klamm
 
     @Override
     public synchronized void beforeEach(ExtensionContext context) {
-        Instant start = Instant.now().minusMillis(1);
+        Scope scope = new Scope(context);
         if (scopes.isEmpty()) {
             launch();
         }
-        scopes.add(new Scope(context.getUniqueId(), start, Thread.currentThread(), new ArrayList<>()));
+        scopes.add(scope);
     }
 
-    /** A rule belongs to the innermost scope of its thread, as tests can run in parallel; else to the newest one. */
-    @Override
-    protected synchronized void added(Fault fault) {
-        List<Scope> own = scopes.stream().filter(scope -> scope.thread == Thread.currentThread()).toList();
-        List<Scope> candidates = own.isEmpty() ? scopes : own;
-        candidates.get(candidates.size() - 1).faults.add(fault);
+    /** Returns the innermost scope of the calling thread, as tests can run in parallel, or else the newest one. */
+    private Scope current() {
+        return scopes.stream().reduce((older, newer) ->
+                older.thread == Thread.currentThread() && newer.thread != older.thread ? older : newer).orElse(null);
+    }
+
+    private Scope scopeOf(ExtensionContext context) {
+        return scopes.stream().filter(scope -> scope.context.getUniqueId().equals(context.getUniqueId())).findAny()
+                .orElse(null);
     }
 
     @Override
-    public synchronized void afterEach(ExtensionContext context) {
-        Scope scope = scopes.stream().filter(one -> one.id.equals(context.getUniqueId())).findAny().orElse(null);
+    protected void added(Fault fault) {
+        current().faults.add(fault);
+    }
+
+    @Override
+    protected void launched(Application application) {
+        current().applications.add(application);
+    }
+
+    /**
+     * Ends a test whose after-each method resets the cluster, because the reset would empty its report. Its
+     * applications would also write to the fresh cluster.
+     */
+    @Override
+    protected void resetting() {
+        super.resetting();
+        Scope scope = current();
+        if (scope != null && (scope.isOver || scope.context.getExecutionException().isPresent())) {
+            settle(scope);
+        }
+    }
+
+    @Override
+    public void afterTestExecution(ExtensionContext context) {
+        scopeOf(context).isOver = true;
+    }
+
+    @Override
+    public void afterEach(ExtensionContext context) {
+        Scope scope = scopeOf(context);
         if (scope == null) {
             return; // the start has failed
         }
         try {
-            end(scope, context);
+            settle(scope);
         } finally {
-            scopes.remove(scope);
-            if (scopes.isEmpty()) {
-                close();
+            leave(scope);
+        }
+        if (scope.hasFailed()) {
+            Reports.print(scope.report);
+        }
+        if (!scope.failures.isEmpty() && context.getExecutionException().isEmpty()) {
+            Throwable first = scope.failures.get(0);
+            scope.failures.stream().skip(1).forEach(first::addSuppressed);
+            if (first instanceof AssertionError error) {
+                throw error;
             }
+            throw (RuntimeException) first;
         }
     }
 
@@ -82,21 +144,43 @@ public final class KlammExtension extends Klamm
         afterEach(context);
     }
 
-    private void end(Scope scope, ExtensionContext context) {
-        Throwable thrown = context.getExecutionException().orElse(null);
-        AssertionError unapplied = null;
-        for (Fault fault : scope.faults) {
-            try {
-                fault.close();
-            } catch (AssertionError error) {
-                unapplied = thrown == null && unapplied == null ? error : unapplied;
+    private synchronized void leave(Scope scope) {
+        scopes.remove(scope);
+        if (scopes.isEmpty()) {
+            close();
+        }
+    }
+
+    /** Removes a scope's rules, stops its applications, and takes the report as soon as it has failed. */
+    private void settle(Scope scope) {
+        synchronized (scope) {
+            takeReport(scope); // while the rules still hold requests, and the applications are in their groups
+            while (!scope.faults.isEmpty()) {
+                attempt(scope, scope.faults.removeFirst()::close);
+            }
+            for (Scope outer : scopes) {
+                if ((scope.context.getUniqueId() + "/").startsWith(outer.context.getUniqueId() + "/")) {
+                    outer.applications.forEach(application -> attempt(scope, application::throwIfCrashed));
+                }
+            }
+            while (!scope.applications.isEmpty()) {
+                attempt(scope, scope.applications.removeLast()::close);
             }
         }
-        if (unapplied != null || thrown != null && !(thrown instanceof TestAbortedException)) {
-            Reports.print(this, context.getDisplayName(), scope.start);
+    }
+
+    private void attempt(Scope scope, Runnable step) {
+        try {
+            step.run();
+        } catch (AssertionError | RuntimeException error) {
+            scope.failures.add(error);
+            takeReport(scope);
         }
-        if (unapplied != null) {
-            throw unapplied;
+    }
+
+    private void takeReport(Scope scope) {
+        if (scope.report == null && scope.hasFailed()) {
+            scope.report = Reports.text(this, scope.context.getDisplayName(), scope.start);
         }
     }
 }

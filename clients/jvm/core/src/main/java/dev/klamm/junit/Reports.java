@@ -9,14 +9,19 @@ final class Reports {
     private Reports() {
     }
 
-    static void print(Klamm klamm, String test, Instant since) {
+    /** Returns the text to print, which is empty if nothing has happened. */
+    static String text(Klamm klamm, String test, Instant since) {
         try {
             String text = klamm.report(since);
-            if (!text.isEmpty()) {
-                System.err.println("klamm at " + klamm.bootstrapServers() + " during " + test + ":\n" + text);
-            }
+            return text.isEmpty() ? "" : "klamm at " + klamm.bootstrapServers() + " during " + test + ":\n" + text;
         } catch (KlammException | IllegalStateException error) {
-            System.err.println("klamm has no report for " + test + ": " + error.getMessage());
+            return "klamm has no report for " + test + ": " + error.getMessage();
+        }
+    }
+
+    static void print(String text) {
+        if (!text.isEmpty()) {
+            System.err.println(text);
         }
     }
 }

@@ -1,18 +1,22 @@
 package dev.klamm.junit;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
+import dev.klamm.Application;
 import dev.klamm.Klamm;
 import dev.klamm.Rule;
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
@@ -72,6 +76,36 @@ class KlammExtensionTest {
         @RegisterExtension
         static KlammExtension klamm = new KlammExtension();
 
+        static Application shared;
+
+        @BeforeAll
+        static void runShared() {
+            shared = klamm.run(() -> Thread.sleep(300_000));
+        }
+
+        @AfterEach
+        void reset() {
+            klamm.reset();
+            assertEquals(List.of(), klamm.reportDetails(Instant.EPOCH).topics());
+            assertTrue(shared.isRunning());
+        }
+
+        @Test
+        void crashed() {
+            klamm.run(() -> fail("unseen"));
+        }
+
+        @Test
+        void stoppedBeforeTheReset() {
+            klamm.run(() -> {
+                try {
+                    Thread.sleep(300_000);
+                } finally {
+                    klamm.createTopic("last-words", 1);
+                }
+            });
+        }
+
         @Test
         void unapplied() {
             CLUSTERS.add(klamm.clusterId());
@@ -84,6 +118,7 @@ class KlammExtensionTest {
             void failing() {
                 CLUSTERS.add(klamm.clusterId());
                 klamm.fault(Rule.drop().api("Fetch"));
+                klamm.produce("deleted", "tea");
                 fail("its own failure");
             }
         }
@@ -93,17 +128,26 @@ class KlammExtensionTest {
     void aClassSharesAClusterAndFailuresHaveReports() {
         Run run = run(PerClass.class);
         assertEquals(1, CLUSTERS.size());
-        assertEquals(2, run.failures.size());
+        assertEquals(3, run.failures.size(), run.failures::toString);
         assertTrue(run.failures.get(0).contains("never applied"), run.failures.get(0));
         assertEquals("its own failure", run.failures.get(1));
-        assertTrue(run.output.contains("during failing():\nfault rules:\n  fault 2 (do=drop"), run.output);
+        assertTrue(run.failures.get(2).matches("the application from KlammExtensionTest.java:.* has crashed.*unseen"));
+        String report = run.output.substring(run.output.indexOf("during failing():"));
+        assertTrue(report.contains("deleted: 1 record in 1 partition"), report);
+        assertTrue(report.contains("fault rules:\n  fault 2 (do=drop"), report);
+        assertFalse(run.output.contains("stoppedBeforeTheReset") || PerClass.shared.isRunning(), run.output);
     }
 
     static class WithoutExtension {
         @Test
         void failing() {
-            Klamm.running().get(0).fault(Rule.drop());
+            Klamm.running().get(0).produce("deleted", "tea");
             fail("its own failure");
+        }
+
+        @AfterEach
+        void reset() {
+            Klamm.running().get(0).reset();
         }
 
         @BeforeAll
@@ -120,6 +164,7 @@ class KlammExtensionTest {
     @Test
     void theListenerReportsOtherClusters() {
         String output = run(WithoutExtension.class).output;
-        assertTrue(output.contains("during failing():\nfault rules:"), output);
+        assertTrue(output.contains("during failing():\ntimeline"), output);
+        assertTrue(output.contains("deleted: 1 record in 1 partition"), output);
     }
 }

@@ -1,0 +1,188 @@
+package dev.klamm;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.time.Duration;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Supplier;
+
+/**
+ * The application under test, as {@link Klamm#run} has started it. It is stopped at the end of its try-with-resources
+ * block, or else with its test or cluster.
+ *
+ * <p>Its crash is thrown once as an {@link ApplicationException}: by the current or next wait, or else when the
+ * application is stopped.
+ */
+public final class Application implements AutoCloseable {
+    /** An application that runs on a thread of the test's JVM. */
+    @FunctionalInterface
+    public interface Task {
+        void run() throws Exception;
+    }
+
+    private static final Duration TIMEOUT = Duration.ofSeconds(10);
+
+    private final Supervisor supervisor;
+    private final String name;
+    private final Supplier<Launch> newLaunch;
+    private volatile Launch launch;
+    private Thread thread;
+
+    Application(Supervisor supervisor, String name, Supplier<Launch> newLaunch) {
+        this.supervisor = supervisor;
+        this.name = "the application " + name;
+        this.newLaunch = newLaunch;
+    }
+
+    public boolean isRunning() {
+        return launch != null && !launch.ended.isDone();
+    }
+
+    /** Returns what a command has printed since its latest start, on standard output and standard error. */
+    public String output() {
+        return command("output").output();
+    }
+
+    /** Returns the process id of a command's latest start. */
+    public long pid() {
+        return command("pid").processes.pid();
+    }
+
+    /** Stops the application within 10 s. */
+    public void stop() {
+        stop(TIMEOUT);
+    }
+
+    /**
+     * Stops the application, and waits until it has ended. A command and its children get SIGTERM, and are killed after
+     * the timeout. A task is interrupted, unless it has a stop callback.
+     *
+     * @throws ApplicationException if the application has crashed, or does not end in time
+     */
+    public void stop(Duration timeout) {
+        Launch stopped = requestStop();
+        if (stopped != null && !endsWithin(stopped, timeout)) {
+            if (stopped instanceof CommandLaunch) {
+                kill();
+            }
+            throw new ApplicationException(name + " did not stop within " + seconds(timeout) + ": " + stopped.hint());
+        }
+        throwIfCrashed();
+    }
+
+    /** Sends SIGKILL to a command and its children, and waits until they have ended. A task cannot be killed. */
+    public void kill() {
+        CommandLaunch command = command("kill");
+        if (!command.ended.isDone()) {
+            command.kill();
+            command.ended.join();
+            supervisor.note("the test has killed " + name, false);
+        }
+    }
+
+    /** Stops the application if it is running, and starts it again. */
+    public synchronized void restart() {
+        stop();
+        supervisor.starting(this);
+        supervisor.note(name + " starts", false);
+        Launch started = newLaunch.get();
+        launch = started;
+        thread = Supervisor.newThread(() -> follow(started));
+        thread.start();
+    }
+
+    /** Waits up to 10 s until the application ends by itself. */
+    public void waitFor() {
+        waitFor(TIMEOUT);
+    }
+
+    /**
+     * Waits until the application ends by itself.
+     *
+     * @throws ApplicationException if the application has crashed, or is still running after the timeout
+     */
+    public void waitFor(Duration timeout) {
+        if (!endsWithin(launch, timeout)) {
+            throw new ApplicationException(name + " is still running after " + seconds(timeout));
+        }
+        throwIfCrashed();
+    }
+
+    /** Throws the application's crash, unless there is none or it has been thrown already. */
+    public void throwIfCrashed() {
+        supervisor.throwCrash(this);
+    }
+
+    /** Stops the application like {@link #stop()}. If that fails, the cluster does not try again. */
+    @Override
+    public void close() {
+        supervisor.forget(this);
+        stop();
+    }
+
+    @Override
+    public String toString() {
+        return name;
+    }
+
+    /** Returns a paragraph with a running command's last lines, or "". */
+    String lastOutput() {
+        String lines = isRunning() && launch instanceof CommandLaunch command ? command.lastLines() : "";
+        return lines.isEmpty() ? "" : "\nThe last output of " + name + ":\n" + lines;
+    }
+
+    /** Asks the application to stop, once. Returns its launch, or null if it is not running. */
+    private synchronized Launch requestStop() {
+        if (!isRunning()) {
+            return null;
+        }
+        if (!launch.isStopping) {
+            launch.isStopping = true;
+            supervisor.note("the test stops " + name, false);
+            launch.interrupt(thread);
+        }
+        return launch;
+    }
+
+    private void follow(Launch followed) {
+        try {
+            Throwable error = followed.run();
+            if (error != null) {
+                boolean isExit = followed instanceof CommandLaunch;
+                String message = name + " has crashed: " + (isExit ? error.getMessage() : error);
+                String[] lines = message.split("\n");
+                String lastOutput = isExit && lines.length > 1 ? " " + lines[lines.length - 1] : "";
+                supervisor.note("T" + lines[0].substring(1) + lastOutput, true);
+                supervisor.crashed(this, new ApplicationException(message, isExit ? null : error));
+            } else if (!followed.isStopping) {
+                supervisor.note(name + " has ended without an error", false);
+            }
+        } finally {
+            followed.ended.complete(null);
+        }
+    }
+
+    private boolean endsWithin(Launch awaited, Duration timeout) {
+        try {
+            awaited.ended.get(timeout.toMillis(), MILLISECONDS);
+            return true;
+        } catch (TimeoutException | ExecutionException error) {
+            return false;
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw new ApplicationException("the wait for " + name + " was interrupted", error);
+        }
+    }
+
+    private CommandLaunch command(String feature) {
+        if (launch instanceof CommandLaunch command) {
+            return command;
+        }
+        throw new UnsupportedOperationException(feature + " needs a command, but " + name + " is a task in this JVM");
+    }
+
+    private static String seconds(Duration duration) {
+        return duration.toMillis() / 1000.0 + " s";
+    }
+}

@@ -1,0 +1,66 @@
+package dev.klamm;
+
+import java.nio.file.Path;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * A program for {@link Klamm#run(Command)}: {@code Command.of("java", "-jar", "billing.jar")}. No shell is involved.
+ * In its words and variables, "{bootstrap_servers}" stands for the cluster's address. Each method returns a changed
+ * copy.
+ */
+public final class Command {
+    private static final int NAME_MAX = 100;
+
+    final List<String> words;
+    final Map<String, String> variables;
+    final Path directory;
+
+    private Command(List<String> words, Map<String, String> variables, Path directory) {
+        this.words = words;
+        this.variables = variables;
+        this.directory = directory;
+    }
+
+    public static Command of(String... words) {
+        if (words.length == 0) {
+            throw new IllegalArgumentException("a command needs a program");
+        }
+        return new Command(List.of(words), Map.of(), null);
+    }
+
+    /** Adds a variable to the environment that the command inherits from the test. */
+    public Command env(String name, String value) {
+        Map<String, String> changed = new LinkedHashMap<>(variables);
+        changed.putAll(Map.of(name, value));
+        return new Command(words, changed, directory);
+    }
+
+    /** Sets the working directory. */
+    public Command directory(Path path) {
+        return new Command(words, variables, path);
+    }
+
+    /** Returns a copy that knows where the cluster is. The registry's URL can be null. */
+    Command forCluster(String servers, String registry) {
+        Map<String, String> all = new LinkedHashMap<>();
+        List.of("KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER")
+                .forEach(name -> all.put(name, servers));
+        if (registry != null) {
+            List.of("SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL")
+                    .forEach(name -> all.put(name, registry));
+        }
+        variables.forEach((name, value) -> all.put(name, value.replace("{bootstrap_servers}", servers)));
+        return new Command(words.stream().map(word -> word.replace("{bootstrap_servers}", servers)).toList(), all,
+                directory);
+    }
+
+    /** Returns the beginning of the command line, without the program's directory. */
+    @Override
+    public String toString() {
+        String line = String.join(" ", words).substring(words.get(0).replace('\\', '/').lastIndexOf('/') + 1)
+                .split("\n", 2)[0];
+        return line.substring(0, Math.min(line.length(), NAME_MAX));
+    }
+}

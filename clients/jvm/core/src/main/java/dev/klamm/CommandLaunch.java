@@ -1,0 +1,104 @@
+package dev.klamm;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.Reader;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Runs a command, and copies its output to System.out. */
+final class CommandLaunch extends Launch {
+    private static final int OUTPUT_MAX = 4 << 20;
+    /** How many characters are copied to System.out. A command in a failure loop prints without end. */
+    private static final int COPIED_MAX = 100_000;
+    private static final int SHOWN_LINES = 20;
+    private static final int POLL_MS = 10;
+    /** How long to wait for the last output. A process that has left the group may keep the pipe open. */
+    private static final int OUTPUT_MS = 1000;
+
+    final ProcessTree processes;
+    private final StringBuffer output = new StringBuffer();
+    private final CompletableFuture<Boolean> copied = new CompletableFuture<>();
+    private volatile boolean isKilled;
+
+    CommandLaunch(Command command) {
+        try {
+            processes = new ProcessTree(command);
+        } catch (IOException error) {
+            throw new ApplicationException("cannot run " + command.words.get(0) + ": " + error.getMessage(), error);
+        }
+        Supervisor.newThread(this::copyOutput).start();
+    }
+
+    String output() {
+        return output.toString();
+    }
+
+    String lastLines() {
+        String all = output();
+        List<String> lines = all.substring(Math.max(all.length() - COPIED_MAX, 0)).strip().lines().toList();
+        return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
+    }
+
+    private void copyOutput() {
+        char[] chunk = new char[8192];
+        try (Reader reader = new InputStreamReader(processes.output(), UTF_8)) {
+            for (int size, room = COPIED_MAX; (size = reader.read(chunk)) >= 0;) {
+                if (output.append(chunk, 0, size).length() > 2 * OUTPUT_MAX) {
+                    output.delete(0, OUTPUT_MAX);
+                }
+                if (room > 0) {
+                    room -= size;
+                    String ending = room > 0 ? "" : "\n[klamm omits the command's further output]\n";
+                    System.out.print(new String(chunk, 0, size) + ending);
+                }
+            }
+        } catch (IOException error) {
+            output.append("\nklamm cannot read the output: " + error.getMessage());
+        } finally {
+            copied.complete(true);
+        }
+    }
+
+    @Override
+    Throwable run() {
+        int status = processes.waitFor();
+        boolean wasStopping = isStopping;
+        // A wrapper script may exit before the application has shut down. The output ends when both have.
+        while (wasStopping && !isKilled && !copied.isDone() && processes.hasProcesses()) {
+            awaitOutput(POLL_MS);
+        }
+        processes.killRest();
+        awaitOutput(OUTPUT_MS);
+        processes.closeOutput();
+        if (status == 0 || wasStopping) {
+            return null;
+        }
+        String lines = lastLines();
+        String ending = lines.isEmpty() ? ", and has printed nothing" : ". Its last output:\n" + lines;
+        return new ApplicationException("the command has exited with status " + status + ending);
+    }
+
+    private void awaitOutput(int limitMs) {
+        copied.copy().completeOnTimeout(false, limitMs, MILLISECONDS).join();
+    }
+
+    @Override
+    void interrupt(Thread thread) {
+        processes.terminate();
+    }
+
+    void kill() {
+        isStopping = true;
+        isKilled = true;
+        processes.kill();
+    }
+
+    @Override
+    String hint() {
+        return "it has not exited after SIGTERM, and was killed";
+    }
+}

@@ -1,0 +1,19 @@
+package dev.klamm;
+
+import java.util.concurrent.CompletableFuture;
+
+/** One run of an application. */
+abstract class Launch {
+    /** Completes when the run is over, and the timeline and the waits know how it has ended. */
+    final CompletableFuture<Void> ended = new CompletableFuture<>();
+    volatile boolean isStopping;
+
+    /** Blocks until the application has ended. Returns the reason for its crash, or null. */
+    abstract Throwable run();
+
+    /** Asks the application to stop. The thread is the one that calls {@link #run}. */
+    abstract void interrupt(Thread thread);
+
+    /** Says what is wrong if the application ignores the request to stop. */
+    abstract String hint();
+}

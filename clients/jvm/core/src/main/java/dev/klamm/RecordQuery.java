@@ -1,0 +1,46 @@
+package dev.klamm;
+
+import java.util.Map;
+
+/**
+ * Selects records, and says how many to wait for. Each method returns a changed copy.
+ *
+ * <pre>{@code
+ * klamm.records(RecordQuery.of("invoices").where(Map.of("key", "alice")).count(2));
+ * }</pre>
+ */
+public final class RecordQuery {
+    final Map<String, Object> arguments;
+
+    private RecordQuery(Map<String, Object> arguments) {
+        this.arguments = arguments;
+    }
+
+    public static RecordQuery of(String topic) {
+        return new RecordQuery(Map.of()).with("topic", topic);
+    }
+
+    public RecordQuery partition(int index) {
+        return with("partition", index);
+    }
+
+    /** Waits for at least this many records. The default is 1 with {@link #where} or a predicate, and otherwise 0. */
+    public RecordQuery count(int minimum) {
+        if (minimum < 0) {
+            throw new IllegalArgumentException("count must be a whole number from 0, not " + minimum);
+        }
+        return with("count", minimum);
+    }
+
+    /**
+     * Selects the records that have these fields: any of "key", "value", "headers", "partition", "offset" and
+     * "timestamp". A JSON object may have further fields.
+     */
+    public RecordQuery where(Map<String, ?> fields) {
+        return with("where", Json.data(fields));
+    }
+
+    private RecordQuery with(String name, Object value) {
+        return new RecordQuery(Json.with(arguments, name, value));
+    }
+}

@@ -1,0 +1,32 @@
+package dev.klamm;
+
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+
+/** What a cluster knows about a failed test. The text also has the errors, warnings and fault rules. */
+public record Report(List<String> causes, List<Line> timeline, List<Topic> topics, List<Group> groups, String text) {
+    /** A line of the timeline. Its kind is "control", "fault", "group" or "note". */
+    public record Line(Instant time, String kind, String text) {
+    }
+
+    /** A topic and its committed records. It is automatic if it was created because a client has used it. */
+    public record Topic(String topic, int partitions, long records, boolean isAutomatic) {
+    }
+
+    /** A group's state, such as "Stable", with its number of members and its positions. */
+    public record Group(String group, String state, int members, GroupOffsets offsets) {
+    }
+
+    static Report of(Map<String, Object> result) {
+        List<Line> timeline = Json.objects(result.get("timeline")).stream().map(row -> new Line(
+                Json.time(row, "time"), Json.string(row, "kind"), Json.string(row, "text"))).toList();
+        List<Topic> topics = Json.objects(result.get("topics")).stream().map(row -> new Topic(
+                Json.string(row, "topic"), (int) Json.number(row, "partitions"), Json.number(row, "records"),
+                (Boolean) row.get("is_automatic"))).toList();
+        List<Group> groups = Json.objects(result.get("groups")).stream().map(row -> new Group(
+                Json.string(row, "group"), Json.string(row, "state"), (int) Json.number(row, "members"),
+                GroupOffsets.of(row))).toList();
+        return new Report(Json.strings(result, "causes"), timeline, topics, groups, Json.string(result, "text"));
+    }
+}

@@ -1,0 +1,49 @@
+package dev.klamm;
+
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Selects logged requests: {@code RequestQuery.of("Produce").topic("orders")}. Names can be patterns such as "*Commit".
+ * Each method returns a changed copy.
+ */
+public final class RequestQuery {
+    final Map<String, Object> arguments;
+
+    private RequestQuery(Map<String, Object> arguments) {
+        this.arguments = arguments;
+    }
+
+    public static RequestQuery all() {
+        return new RequestQuery(Map.of());
+    }
+
+    public static RequestQuery of(String... apis) {
+        return all().with("api", List.of(apis));
+    }
+
+    public RequestQuery topic(String pattern) {
+        return with("topic", pattern);
+    }
+
+    public RequestQuery group(String pattern) {
+        return with("group", pattern);
+    }
+
+    public RequestQuery clientId(String pattern) {
+        return with("client_id", pattern);
+    }
+
+    public RequestQuery node(int id) {
+        return with("node", id);
+    }
+
+    public RequestQuery since(Instant time) {
+        return with("since", time.toEpochMilli());
+    }
+
+    private RequestQuery with(String name, Object value) {
+        return new RequestQuery(Json.with(arguments, name, value));
+    }
+}

@@ -1,0 +1,53 @@
+package dev.klamm;
+
+import java.io.InterruptedIOException;
+import java.nio.channels.ClosedByInterruptException;
+import java.util.Objects;
+import java.util.stream.Stream;
+
+/** Runs a task in this JVM. It is stopped by its stop callback, or without one by interrupting its thread. */
+final class TaskLaunch extends Launch {
+    private static final int CAUSES_MAX = 20;
+
+    private final Application.Task task;
+    private final Runnable stop;
+
+    TaskLaunch(Application.Task task, Runnable stop) {
+        this.task = task;
+        this.stop = stop;
+    }
+
+    @Override
+    Throwable run() {
+        try {
+            task.run();
+            return null;
+        } catch (Throwable error) {
+            boolean isInterruption = Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX)
+                    .anyMatch(TaskLaunch::isInterruption);
+            return isStopping && isInterruption ? null : error;
+        }
+    }
+
+    private static boolean isInterruption(Throwable error) {
+        return error instanceof InterruptedException || error instanceof InterruptedIOException
+                || error instanceof ClosedByInterruptException
+                || error.getClass().getName().endsWith("kafka.common.errors.WakeupException");
+    }
+
+    @Override
+    void interrupt(Thread thread) {
+        if (stop == null) {
+            thread.interrupt();
+        } else {
+            stop.run();
+        }
+    }
+
+    @Override
+    String hint() {
+        return stop == null
+                ? "it has ignored the interruption; pass run a callback that makes it return"
+                : "its stop callback has not made it return";
+    }
+}
