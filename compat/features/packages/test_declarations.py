@@ -20,6 +20,8 @@ NOT_OFFERED = {
     "go": {("restore", "details")},
     "node": set(),
 }
+JAVA_BUILDERS = {"produce": "Batch", "records": "RecordQuery", "requests": "RequestQuery"}
+"""The controls whose arguments come from a builder, with its class."""
 
 
 def snake_case(name):
@@ -28,7 +30,7 @@ def snake_case(name):
 
 def typescript_interface(name):
     source = re.sub(r"/\*.*?\*/", "", (NODE / "index.d.ts").read_text(), flags=re.S)
-    return re.search(rf"^export interface {name} .*?^}}", source, re.M | re.S)[0]
+    return re.search(rf"^export interface {name}\b.*?^}}", source, re.M | re.S)[0]
 
 
 def typescript_members(interface):
@@ -40,26 +42,37 @@ def java_controls():
     source = (JAVA / "Controls.java").read_text() + (JAVA / "Fault.java").read_text()
     for name, rest in re.findall(r'\b(?:call|rows)\("(\w+)"([^;]*?)\)(?:[;.)]|, ")', source):
         arguments[name] |= set(re.findall(r'"(\w+)",', rest))
+    for name, builder in JAVA_BUILDERS.items():
+        assert f'control("{name}", ' in source
+        arguments[name] |= set(re.findall(r'\b(?:with|adding)\("(\w+)"', (JAVA / f"{builder}.java").read_text()))
     return arguments
 
 
 def go_controls():
     arguments = defaultdict(set)
-    source = (GO / "controls.go").read_text().replace("c.move(ctx, Args{", 'c.Control(ctx, "move", Args{')
+    source = (GO / "controls.go").read_text() + (GO / "records.go").read_text()
+    source = re.sub(r"^//.*", "", source, flags=re.M)  # comments have examples
+    source = source.replace("c.move(ctx, Args{", 'c.Control(ctx, "move", Args{')
     for name, rest in re.findall(r'\(ctx, (?:c, )?"(\w+)", (Args\{.*?\}|\w+)', source, re.S):
         arguments[name] |= set(re.findall(r'"(\w+)":', rest))
-    arguments["move"] |= set(re.findall(r'args\["(\w+)"\] =', source))
+    for function in source.split("\nfunc "):  # some collect their arguments in a variable
+        for name in re.findall(r'\(ctx, c, "(\w+)", args\)', function):
+            literal = "".join(re.findall(r"args := Args\{.*?\}\n", function, re.S))
+            arguments[name] |= {*re.findall(r'"(\w+)":', literal), *re.findall(r'args\["(\w+)"\] =', function)}
     return arguments
 
 
 def node_controls():
     """The names in each method's TypeScript parameters, and those that index.js gives to positional parameters."""
     arguments = defaultdict(set)
-    for name, parameters in re.findall(r"^  (\w+)\((.*?)\): Promise", typescript_interface("Cluster"), re.M | re.S):
+    methods = re.findall(r"^  (\w+)(?:<.*?>)?\((.*?)\): Promise", typescript_interface("Cluster"), re.M | re.S)
+    for name, parameters in methods:
+        for interface in re.findall(r"(\w+)(?:<\S+>)? &", parameters):
+            arguments[snake_case(name)] |= typescript_members(interface)
         for options in re.findall(r"\{(.*?)\}", parameters, re.S):
             arguments[snake_case(name)] |= {snake_case(each) for each in re.findall(r"(\w+)\??:", options)}
     for name, rest in re.findall(r'this\.control\("(\w+)", (\{.*?\}|\w+)', (NODE / "index.js").read_text()):
-        arguments[name] |= set(re.findall(r"[{,] (\w+)(?=[:,])", rest))
+        arguments[name] |= {snake_case(each) for each in re.findall(r"[{,] (\w+)(?=[:,])", rest)}
     return arguments
 
 
