@@ -7,7 +7,7 @@ import contextlib
 import os
 import sys
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, MappingView, Sequence
 from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Self, TypeVar, overload
@@ -616,7 +616,8 @@ class Cluster(Controls[Fault]):
                 a list of words or as a string. A command gets the cluster's address in `KAFKA_BOOTSTRAP_SERVERS`, and
                 in place of `{bootstrap_servers}` in its words and variables.
             *arguments: The arguments of the function, or further words of the command.
-            stop: A function that makes the application's function return. By default, a function is stopped with
+            stop: A function that makes the application's function return. For an async application, it is called in
+                that application's event loop, and may be async too. By default, a function is stopped with
                 KeyboardInterrupt, and an async function is cancelled.
             env: Environment variables of the command, in addition to those of the test.
             cwd: The working directory of the command.
@@ -686,8 +687,9 @@ class Cluster(Controls[Fault]):
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
         __tracebackhide__ = True
-        # A generator can only be consumed here, because it is the test's code and cannot be pickled.
-        arguments = {key: list(each) if isinstance(each, Iterator) else each for key, each in arguments.items()}
+        # Generators and dict views cannot be pickled, and a generator's code must run in the test's thread.
+        lazy: Any = Iterator | MappingView
+        arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
             from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S

@@ -244,8 +244,9 @@ class _Watcher:
         self._added: list[Fault] = []
         """The fault rules to remove after the current test."""
         self._applications: list[Application] = []
-        """The applications to stop after the current test."""
+        """The applications that the current test and its function-scoped fixtures have started."""
         self._item: pytest.Item | None = None
+        """The current test, from its setup until its teardown begins."""
         self.is_tearing_down = False
         """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
@@ -282,8 +283,11 @@ class _Watcher:
             self._added.append(fault)
 
     def launched(self, application: Application) -> None:
-        if not self._wider_fixtures:
+        """Arrange for a test's application to stop before the fixtures that it may use are torn down."""
+        if not self._wider_fixtures and self._item is not None:
             self._applications.append(application)
+            with contextlib.suppress(AssertionError):  # a hook has started it before pytest's own setup of the test
+                self._item.addfinalizer(application.close)
 
     def resetting(self, cluster: Cluster) -> None:
         """Save the report of a test that has failed, but resets its cluster before pytest hears of the failure.
@@ -324,10 +328,8 @@ class _Watcher:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         """Remove the fault rules of a failed or skipped test, so that they cannot affect the next test."""
+        self._item, self._applications = None, []
         yield
-        while self._applications:  # those that a fixture has started on a shared cluster
-            with contextlib.suppress(Exception):
-                self._applications.pop().close()
         while self._added:
             _clear(self._added.pop())
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import operator
 import os
 import signal
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import threading
 import traceback
+import weakref
 
 import pytest
 from aiokafka import AIOKafkaConsumer
@@ -91,6 +93,7 @@ def test_a_crash_ends_the_wait_of_a_cluster_in_a_child_process(monkeypatch):
             cluster.wait(group="g", lag=0, timeout=HOUR)
         with pytest.raises(RuntimeError, match="the arguments of produce must be plain data"):
             cluster.produce("t", lambda: 1)
+        assert len(cluster.produce("t", values={"a": 1, "b": 2}.values())["records"]) == 2
 
 
 async def test_a_task_runs_in_the_event_loop_of_the_test(cluster):
@@ -143,6 +146,49 @@ def test_a_function_that_blocks_needs_stop(cluster):
         with pytest.raises(ApplicationError, match=r"did not stop within 0.05 s: pass stop="):
             application.stop(0.05)
     application.wait()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_stop_function_of_a_task_runs_in_its_event_loop(cluster, is_async):
+    done, threads = asyncio.Event(), []
+
+    async def main():
+        threads.append(threading.current_thread())
+        await done.wait()
+
+    def stop():
+        done.set()
+        threads.append(threading.current_thread())
+
+    async def stop_async():
+        stop()
+        await asyncio.sleep(0.01)
+        threads.append(threading.current_thread())
+
+    cluster.run(main, stop=stop_async if is_async else stop).stop(5)
+    assert threads == [threads[0]] * (2 + is_async)
+    with pytest.raises(ZeroDivisionError):
+        cluster.run(asyncio.sleep, HOUR, stop=lambda: 1 / 0).stop(5)
+
+
+def test_a_finished_application_is_forgotten_until_its_restart(monkeypatch):
+    monkeypatch.setattr("klamm.testing.watchers", [])  # the plugin keeps a test's applications
+    done = threading.Event()
+    with Cluster() as cluster:
+        restarted, dropped = cluster.run(done.wait, stop=done.set), cluster.run(int)
+        restarted.stop()
+        dropped.wait()
+        dropped = weakref.ref(dropped)
+        cluster.run(int)
+        wait_until(lambda: gc.collect() >= 0 and dropped() is None)
+        done.clear()
+        restarted.restart()
+    assert not restarted.is_running
+
+
+def test_the_timeline_hides_the_secrets_of_a_command(cluster):
+    cluster.run([sys.executable, "-c", "", "--password", "hunter2", "-X=sasl.password=hunter2=", "a=b"]).wait()
+    assert "--password '<hidden>' '-X=sasl.password=<hidden>' a=b" in cluster.report()["text"]
 
 
 @pytest.mark.posix("it has no SIGTERM")
@@ -211,6 +257,7 @@ def test_wrong_arguments(cluster):
         (lambda: cluster.run(None), "run needs a function, or a command"),
         (lambda: cluster.run(print, env={}), "env and cwd need a command"),
         (lambda: cluster.run(["true"], stop=print), "stop needs a function"),
+        (lambda: cluster.run(print, stop=asyncio.Event().wait), "only if the application is one, but print is not"),
         (lambda: cluster.run(os.getpid).kill(), "kill needs a command"),
         (lambda: cluster.run(lambda: asyncio.sleep(1)).wait(), "pass the async function itself"),
     ]:

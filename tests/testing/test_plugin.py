@@ -268,11 +268,17 @@ def test_unobserved_crash(klamm_session_cluster):
 
 STOPPED = threading.Event()
 
-def test_leaves_an_application(klamm_session_cluster):
+@pytest.fixture
+def database():
+    yield
+    assert STOPPED.is_set()
+
+def test_leaves_an_application(klamm_session_cluster, database):
     klamm_session_cluster.run(STOPPED.wait, stop=STOPPED.set)
 
-def test_it_was_stopped():
-    assert STOPPED.is_set()
+def test_crash_at_the_stop(klamm_session_cluster):
+    stopped = threading.Event()
+    klamm_session_cluster.run(lambda: stopped.wait() and {}["late"], stop=stopped.set)
 
 class TestCase(unittest.TestCase):
     def setUp(self):
@@ -293,7 +299,8 @@ def test_applications_tracebacks_and_resets(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     outcomes = json.loads((tmp_path / "outcomes.json").read_text())
-    assert "3 failed, 3 passed" in done.stdout, done.stdout + done.stderr
+    assert "3 failed, 3 passed, 1 error" in done.stdout, done.stdout + done.stderr
+    assert "ERROR test_it.py::test_crash_at_the_stop - KeyError" in done.stdout
     failure, report = outcomes["test_timeout"]
     assert [line for line in failure.splitlines() if ".py:" in line] == ["test_it.py:9: ControlTimeoutError"]
     assert "It may be a typo for orders." in report

@@ -25,6 +25,9 @@ class Listener(Protocol):
     def note(self, text: str, *, is_cause: bool = False) -> None:
         """Add a line to the report's timeline."""
 
+    def started(self, application: Application) -> None:
+        """Watch an application that has been started or restarted."""
+
     def crashed(self, application: Application) -> None:
         """End the waits that are running."""
 
@@ -58,6 +61,11 @@ class Application:
     @property
     def is_running(self) -> bool:
         return not self._launch.ended.is_set()
+
+    @property
+    def _is_finished(self) -> bool:
+        """Whether the application has ended, and has no crash left to raise."""
+        return not self.is_running and self._crash is None
 
     @property
     def output(self) -> str:
@@ -134,12 +142,16 @@ class Application:
     def _start(self) -> None:
         self._listener.note(f"{self._name} starts")
         self._launch = self._new_launch(self._on_end)
+        self._listener.started(self)
 
     def _request_stop(self) -> None:
         if not self._launch.is_stopping:
             self._launch.is_stopping = True
             self._listener.note(f"the test stops {self._name}")
-            (self._ask_to_stop or self._launch.interrupt)()
+            if self._ask_to_stop is None:
+                self._launch.interrupt()
+            else:
+                self._launch.call_stop(self._ask_to_stop)
 
     def _on_end(self, launch: Launch) -> None:
         if (error := launch.error) is not None:
@@ -195,8 +207,6 @@ class Application:
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
-        if self.is_running:
-            self._request_stop()  # on this thread, because a stop function such as `asyncio.Event.set` needs it
         await in_background(partial(self.__exit__, kind, error, trace), is_cleanup=True)
 
 
@@ -208,8 +218,6 @@ class AsyncApplication:
 
     async def stop(self, timeout: Duration = _TIMEOUT_S) -> None:
         __tracebackhide__ = True
-        if self._application.is_running:
-            self._application._request_stop()
         await in_background(partial(self._application.stop, timeout), is_cleanup=True)
 
     async def kill(self) -> None:

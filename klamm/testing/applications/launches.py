@@ -11,7 +11,7 @@ import sys
 import threading
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from klamm.control.errors import ApplicationError
@@ -50,6 +50,10 @@ class Launch(ABC):
     def interrupt(self) -> None:
         """Ask the application to stop."""
 
+    def call_stop(self, stop: Callable[[], object]) -> None:
+        """Ask the application to stop with its own function."""
+        stop()
+
     def can_wait(self) -> bool:
         """Return whether the application can end while the calling thread is blocked."""
         return True
@@ -82,21 +86,29 @@ class ThreadLaunch(Launch):
         super().__init__(on_end)
         self._lock, self._has_begun = threading.Lock(), threading.Event()
         self._is_interruptible = True
+        self._greenlet: Any = None
+        """The greenlet that stands in for the thread if gevent has patched `threading`."""
         self._thread = threading.Thread(target=self._run, args=[function], name="klamm-application", daemon=True)
         self._thread.start()
         self._has_begun.wait()
 
     def interrupt(self) -> None:
+        if self._greenlet is not None:
+            sys.modules["gevent"].get_hub().loop.run_callback(self._interrupt_greenlet)
+            return
         with self._lock:
-            if self._is_interruptible:
+            if self._is_interruptible:  # the thread raises the exception as soon as it runs Python code
                 self._is_interruptible = False
-                self._raise_in_thread(ctypes.py_object(KeyboardInterrupt))
+                thread_id = ctypes.c_ulong(self._thread.ident or 0)
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(KeyboardInterrupt))
 
-    def _raise_in_thread(self, kind: object) -> None:
-        """Make the thread raise an exception as soon as it runs Python code. None withdraws the exception."""
-        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread.ident or 0), kind)
+    def _interrupt_greenlet(self) -> None:
+        if self._is_interruptible:
+            self._greenlet.throw(KeyboardInterrupt)
 
     def _run(self, function: Callable[[], object]) -> None:
+        if "threading" in getattr(sys.modules.get("gevent.monkey"), "saved", ()):
+            self._greenlet = sys.modules["gevent"].getcurrent()
         try:
             try:
                 self._has_begun.set()
@@ -126,12 +138,37 @@ class TaskLaunch(Launch):
         self._loop = _running_loop() or asyncio.new_event_loop()
         self._task = self._loop.create_task(self._run())
         self._task.add_done_callback(self._done)
+        self._stopping: asyncio.Task[None] | None = None
+        """The task that awaits an async stop function."""
+        self._is_over = asyncio.Event()
         if self._has_own_loop:
             threading.Thread(target=self._run_loop, name="klamm-application", daemon=True).start()
 
     def interrupt(self) -> None:
+        self.call_stop(self._task.cancel)
+
+    def call_stop(self, stop: Callable[[], object]) -> None:
+        """Call `stop` in the task's event loop, because functions such as `asyncio.Event.set` are not thread-safe."""
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(self._task.cancel)
+            self._loop.call_soon_threadsafe(self._stop_in_loop, stop)
+
+    def _stop_in_loop(self, stop: Callable[[], object]) -> None:
+        with self._failing_with_stop():
+            if not self._task.done() and inspect.isawaitable(result := stop()):
+                self._stopping = self._loop.create_task(self._await_stop(result))
+
+    async def _await_stop(self, stopping: Awaitable[object]) -> None:
+        with self._failing_with_stop():
+            await stopping
+
+    @contextlib.contextmanager
+    def _failing_with_stop(self) -> Iterator[None]:
+        """Treat an error of the stop function as a crash, and cancel the task."""
+        try:
+            yield
+        except Exception as error:
+            self._fail(error)
+            self._task.cancel()
 
     def can_wait(self) -> bool:
         return self._has_own_loop or (self._loop.is_running() and self._loop is not _running_loop())
@@ -145,12 +182,16 @@ class TaskLaunch(Launch):
 
     def _done(self, _: object) -> None:
         self._coroutine.close()  # in case the task was cancelled before it began
-        if not self._has_own_loop:
+        if self._stopping is not None and not self._stopping.done():  # the stop function is still cleaning up
+            self._stopping.add_done_callback(self._done)
+        elif self._has_own_loop:
+            self._is_over.set()
+        else:
             self._end()
 
     def _run_loop(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
-            runner.run(asyncio.wait([self._task]))
+            runner.run(self._is_over.wait())
         self._end()
 
 

@@ -6,11 +6,14 @@ import contextlib
 import inspect
 import os
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import pairwise
 from typing import Any, Final, TypeVar
 
 from klamm.control.errors import ApplicationError, ClusterError
+from klamm.proxy.secrets import HIDDEN, is_secret_setting
 from klamm.testing import fake_files
 from klamm.testing.applications.application import Application
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd, TaskLaunch, ThreadLaunch
@@ -44,11 +47,24 @@ def command_words(command: object) -> list[object]:
     return list(words)
 
 
+def _without_secrets(words: Sequence[str]) -> Iterator[str]:
+    """Yield a command's words, but hide the values in arguments such as `--password x` and `-Dsasl.password=x`."""
+    for before, word in pairwise(["", *words]):
+        names = word.split("=")[:-1]
+        if before.startswith("-") and "=" not in before and is_secret_setting(before):
+            yield HIDDEN
+        elif secret := next((count for count, name in enumerate(names, 1) if is_secret_setting(name)), 0):
+            yield "=".join([*names[:secret], HIDDEN])
+        else:
+            yield word
+
+
 class Supervisor:
     """The applications of one cluster. `control` runs one of that cluster's controls by its name."""
 
     def __init__(self, control: Callable[..., Any]) -> None:
         self._control = control
+        self._lock = threading.Lock()
         self._applications: list[Application] = []
         self._waits: dict[Cancellation, Application | None] = {}
         """The running waits, each with the application whose crash has ended it."""
@@ -57,17 +73,17 @@ class Supervisor:
         self, function: Callable[..., object], arguments: Sequence[object], stop: Callable[[], object] | None
     ) -> Application:
         named = function.func if isinstance(function, partial) else function
-        name, bound = (
-            getattr(named, "__qualname__", type(named).__name__).rpartition("<locals>.")[2],
-            partial(function, *arguments),
-        )
+        name = getattr(named, "__qualname__", type(named).__name__).rpartition("<locals>.")[2]
+        bound = partial(function, *arguments)
+        if inspect.iscoroutinefunction(stop) and not inspect.iscoroutinefunction(function):
+            raise TypeError(f"stop can be an async function only if the application is one, but {name} is not")
 
         def launch(on_end: OnEnd) -> Launch:
             if inspect.iscoroutinefunction(function):
                 return TaskLaunch(bound(), on_end)  # type: ignore[arg-type]
             return ThreadLaunch(bound, on_end)
 
-        return self._add(Application(f"the application {name}", launch, stop, self))
+        return Application(f"the application {name}", launch, stop, self)
 
     def run_command(
         self, command: Sequence[object], variables: Mapping[str, object], directory: str | None, bootstrap_servers: str
@@ -87,12 +103,13 @@ class Supervisor:
             except OSError as error:
                 raise ApplicationError(f"cannot run {words[0]}: {error}") from None
 
-        shown = shlex.join([os.path.basename(words[0]), *words[1:]]).partition("\n")[0][:_NAME_MAX]
-        return self._add(Application(f"the application `{shown}`", launch, None, self))
+        shown = shlex.join([os.path.basename(words[0]), *_without_secrets(words[1:])]).partition("\n")[0][:_NAME_MAX]
+        return Application(f"the application `{shown}`", launch, None, self)
 
-    def _add(self, application: Application) -> Application:
-        self._applications.append(application)
-        return application
+    def started(self, application: Application) -> None:
+        with self._lock:  # finished applications are dropped, or a shared cluster would keep the output of all tests
+            others = [each for each in self._applications if each is not application and not each._is_finished]
+            self._applications = [*others, application]
 
     def note(self, text: str, *, is_cause: bool = False) -> None:
         with contextlib.suppress(ClusterError):  # the cluster has stopped
@@ -125,13 +142,12 @@ class Supervisor:
 
     def raise_crash(self) -> None:
         __tracebackhide__ = True
-        for application in list(self._applications):
+        for application in self._applications:
             application.raise_crash()
 
     def close(self) -> None:
         """Stop all applications, latest first. Raises an error of one of them."""
         __tracebackhide__ = True
-        applications, self._applications = self._applications, []
         with contextlib.ExitStack() as stops:
-            for application in applications:
+            for application in self._applications:
                 stops.callback(application.close)

@@ -17,6 +17,7 @@ def test_the_fixture(klamm_cluster):
     ticker = gevent.spawn(ticks.append, "tick")
     klamm_cluster.nodes[1].restart()
     assert ticks and ticker.successful()
+    klamm_cluster.run(gevent.sleep, 3600).stop(5)
     assert asyncio.run(asyncio.to_thread(klamm_cluster.topics)) == ["orders"]
 
 
