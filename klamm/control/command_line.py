@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from klamm.control.declarations import CONTROLS
+
+_MIXED_HEADERS: Final = "give the headers either once as JSON, or each as headers=NAME=VALUE"
 
 
 def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
@@ -26,7 +28,11 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
                 raise ValueError(f"{word!r} must have the form NAME=VALUE")
         key = key.replace("-", "_")
         if key == "config" or (key == "headers" and not value.lstrip().startswith(("{", "["))):
-            arguments.setdefault(key, {}).update([value.partition("=")[::2]])
+            if not isinstance(pairs := arguments.setdefault(key, {}), dict):
+                raise ValueError(_MIXED_HEADERS)
+            pairs.update([value.partition("=")[::2]])
+        elif key == "headers" and key in arguments:
+            raise ValueError(_MIXED_HEADERS)
         else:
             arguments[key] = value
     if name == "produce":

@@ -13,7 +13,7 @@ from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
 from klamm.control.records import schemas_of
-from klamm.control.topics import existing_partitions
+from klamm.control.topics import check_not_internal, existing_partitions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 _GAP_MAX: Final = 1_000_000_000
 _RECORDS_PER_STEP: Final = 200
+_BYTES_PER_STEP: Final = 32 * 1024
 _SERVER_ERROR: Final = 500
 _AUTO_CREATE, _PARTITIONS, _TIMEOUT_MAX = "auto.create.topics.enable", "num.partitions", "transaction.max.timeout.ms"
 
@@ -77,7 +78,7 @@ async def produce(
     if gap > _GAP_MAX:
         raise ControlError(BAD_ARGUMENT, f"gap must be at most {_GAP_MAX}, not {gap}")
     if gap:
-        call.cluster.require_klamm("gap", "it assigns the offsets itself, and its cleaner takes no orders")
+        call.cluster.require_klamm("gap", "it assigns the offsets itself, and cannot compact a log on request")
     items = records if records is not None else [value] if values is None else values
     rows = Rows(
         items, records is not None, {name: each for name, each in defaults.items() if each is not None}, serialize
@@ -111,7 +112,7 @@ async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: i
 
 def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRecord]]:
     """Serialize records. Raises ControlError, which names the first invalid record."""
-    schemas, encoded = None, list[NewRecord]()
+    schemas, encoded, step_bytes = None, list[NewRecord](), 0
     for number, item in enumerate(rows.items, 1):
         try:
             if isinstance(item, NewRecord) and rows.has_fields:
@@ -129,7 +130,9 @@ def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[list[NewRe
             if getattr(error, "status", 0) >= _SERVER_ERROR:
                 raise NotYet(f"the Schema Registry is not available: {error}") from None
             raise ControlError(BAD_ARGUMENT, f"record {number} of {topic}: {error}") from None
-        if not number % _RECORDS_PER_STEP:
+        step_bytes += len(encoded[-1].value or b"")
+        if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
+            step_bytes = 0
             yield
     return encoded
 
@@ -162,6 +165,7 @@ def _prepare_topic(
     context: NodeContext, node_id: int, topic: str, records: Sequence[NewRecord]
 ) -> Work[list[TopicPartition]]:
     """Create the topic if needed, and return the partitions for the records once they all have leaders."""
+    check_not_internal(context, topic)
     highest = max(record.partition or 0 for record in records)
     try:
         count = len((yield from context.run(find_topic(topic))).leaders)

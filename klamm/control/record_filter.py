@@ -16,7 +16,10 @@ _FIELDS: Final = (*PARTS, "headers", *_NUMBERS)
 
 
 def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a filter in the form that `matches` needs. Raises ValueError."""
+    """Return a filter in the form that `matches` needs. Raises ValueError.
+
+    In that form, a key or value is a pair of its bytes and its JSON value.
+    """
     if unknown := [name for name in where if name not in _FIELDS]:
         example = f'to match a field of the value, use {{"value": {{"{unknown[0]}": ...}}}}'
         raise ValueError(f"a record has no field {unknown[0]!r}, only {', '.join(_FIELDS)}; {example}")
@@ -25,10 +28,11 @@ def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
         raise ValueError('headers must be a mapping such as {"source": "web"}')
     if wrong := [name for name in _NUMBERS if type(fields.get(name, 0)) is not int]:
         raise ValueError(f"{wrong[0]} must be a whole number")
+    if wrong := [name for name in where.get("headers", ()) if not isinstance(name, str)]:
+        raise ValueError(f"a header's name must be a string, not {wrong[0]!r:.80}")
     fields["headers"] = [(header["name"], as_bytes(header["value"])) for header in fields.get("headers", ())]
     for part in fields.keys() & PARTS:
-        if isinstance(fields[part], dict) and fields[part].keys() == {"base64"}:
-            fields[part] = as_bytes(fields[part])
+        fields[part] = as_bytes(fields[part]), fields[part]
     return fields
 
 
@@ -38,7 +42,7 @@ def matches(where: Mapping[str, Any], raw: Record, decoded: DecodedRecord) -> bo
         all(where[name] == getattr(raw, name) for name in _NUMBERS if name in where)
         and all(header in raw.headers for header in where["headers"])
         and all(
-            as_bytes(where[part]) == getattr(raw, part) or _contains(getattr(decoded, part), where[part])
+            where[part][0] == getattr(raw, part) or _contains(getattr(decoded, part), where[part][1])
             for part in PARTS
             if part in where
         )

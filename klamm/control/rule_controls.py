@@ -120,14 +120,15 @@ class RuleRuns:
     async def end(self, removed: Collection[Rule], *, is_reset: bool) -> None:
         """Wait for the controls of rules that have been removed, so that their outcome is known.
 
-        A `wait` is cancelled instead. A reset also cancels the other controls that may be interrupted, because they can
+        `wait` and `records` are cancelled instead. A reset also cancels the other cancellable controls, which can
         depend on the clients that it has paused, and the exclusive controls, which are still queued behind it.
         """
         if asyncio.current_task() in self._running:  # a rule's control is `clear`, which must not wait for itself
             return
         tasks = {task: name for task, (rule, name) in self._running.items() if is_reset or rule in removed}
         for task, name in tasks.items():
-            if name == "wait" or (is_reset and (CONTROLS[name].is_cancellable or CONTROLS[name].is_exclusive)):
+            control = CONTROLS[name]
+            if name in ("wait", "records") or (is_reset and (control.is_cancellable or control.is_exclusive)):
                 task.cancel()
         if tasks:
             await asyncio.wait(tasks)

@@ -21,6 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.runtime.steps import Work
+from klamm.server.topic_listing import INTERNAL_TOPICS
 
 
 class DeletedTopics:
@@ -61,6 +62,7 @@ async def create_topic(
 
 
 async def add_partitions(call: ControlCall, *, topic: str, total: int) -> results.CreatedTopic:
+    await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     if (count := len(await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic)))) >= total:
         has = f"topic {topic} has {count} partition{'s' * (count != 1)}"
         raise ControlError(BAD_ARGUMENT, f"{has}, so total must be above {count}: it is the count afterwards")
@@ -70,7 +72,8 @@ async def add_partitions(call: ControlCall, *, topic: str, total: int) -> result
 
 
 async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic:
-    await call.retry(lambda: call.run_on_any_broker(_check_deletable, topic))
+    await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
+    await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic))
     call.cluster.singleton(DeletedTopics).names.add(topic)
     call.cluster.singleton(CreatedTopics).names.discard(topic)
     await call.retry(lambda: call.run_on_any_broker(_delete, topic))
@@ -81,7 +84,7 @@ async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic
 async def delete_records(
     call: ControlCall, *, topic: str, partition: int | None, before: int | None
 ) -> results.LogStarts:
-    await call.retry(lambda: call.run_on_any_broker(_check_deletable, topic))
+    await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
     return {"topic": topic, "partitions": [{"partition": key[1], "offset": starts[key]} for key in sorted(starts)]}
 
@@ -126,13 +129,11 @@ def _add_partitions(context: NodeContext, topic: str, total: int) -> Work[None]:
     return context.run(topics.add_partitions(topic, total))
 
 
-def _check_deletable(context: NodeContext, topic: str) -> Work[None]:
-    yield from existing_partitions(context, topic)
-    is_internal = (yield from context.run(topics.list_topics([topic])))[0].is_internal
-    if is_internal or (topic == SCHEMAS_TOPIC and "registry" in context.services):
-        raise ControlError(
-            CONFLICT, f"topic {topic} holds the cluster's own state: use reset to delete groups and schemas"
-        )
+def check_not_internal(context: NodeContext, topic: str) -> None:
+    """Raise ControlError if a topic belongs to the coordinators or to the cluster's Schema Registry."""
+    if topic in INTERNAL_TOPICS or (topic == SCHEMAS_TOPIC and "registry" in context.services):
+        way_out = "use seek to set offsets, and reset to delete groups and schemas"
+        raise ControlError(CONFLICT, f"topic {topic} holds the cluster's own state, so it cannot be changed: {way_out}")
 
 
 def _delete(context: NodeContext, topic: str) -> Work[None]:

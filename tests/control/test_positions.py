@@ -63,6 +63,9 @@ def test_wrong_arguments(cluster):
         (lambda: cluster.delete_records("orders", before=1), "orders-1 ends at offset 0, so before cannot be 1"),
         (lambda: cluster.delete_topic("order"), "topic order does not exist; did you mean orders?"),
         (lambda: cluster.delete_topic("__consumer_offsets"), "holds the cluster's own state"),
+        (lambda: cluster.add_partitions("__consumer_offsets", 77), "holds the cluster's own state"),
+        (lambda: cluster.produce("__consumer_offsets", "a", gap=5), "holds the cluster's own state"),
+        (lambda: cluster.delete_records("order"), "topic order does not exist; did you mean orders?"),
     ]:
         with pytest.raises(ControlError) as raised:
             call()

@@ -109,5 +109,8 @@ def test_wrong_filters(cluster):
         cluster.records("t", where={"status": "paid"})
     with pytest.raises(ControlError, match="decode must be true, false or json, not 'avro'"):
         cluster.records("t", decode="avro")
+    for where, message in [({"value": "\ud800"}, "surrogates"), ({"headers": {1: "a"}}, "name must be a string")]:
+        with pytest.raises(ControlError, match=f"where: .*{message}"):
+            cluster.records("t", where=where)
     with pytest.raises(AttributeError):
         cluster.records("t", where=lambda record: record.status)

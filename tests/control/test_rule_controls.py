@@ -80,9 +80,10 @@ def test_the_request_and_the_wait_go_on_only_after_the_control(cluster, client):
         assert [offset(client, each) for each in sent] == [0, 1, 2]
 
 
+@pytest.mark.parametrize("wait", ["wait topic=t records=9", "records t count=9"])
 @pytest.mark.parametrize("end", ["clear", "reset"])
-def test_the_removal_of_a_rule_ends_its_wait(cluster, client, end):
-    rule = cluster.fault("run", api="Produce", side="response", control="wait topic=t records=9 timeout=600")
+def test_the_removal_of_a_rule_ends_its_wait(cluster, client, end, wait):
+    rule = cluster.fault("run", api="Produce", side="response", control=f"{wait} timeout=600")
     sent = send(client)
     cluster.wait(topic="t")
     getattr(cluster, end)()
@@ -167,6 +168,8 @@ def test_from_the_command_line(cluster):
         ({"control": "expel g timeout=soon"}, "timeout must be"),
         ({"control": {"name": "expel", "grop": "g"}}, "no argument 'grop'"),
         ({"control": {"name": "expel", "group": iter("g")}}, "must be a list"),
+        ({"control": "produce t headers={} headers=a=1"}, "either once as JSON"),
+        ({"control": "produce t headers=a=1 headers={}"}, "either once as JSON"),
         ({"control": "node explode id=1"}, "do must be one of"),
         ({"control": "fault error api=Produce"}, "requires error"),
         ({"control": "reset"}, "would wait for the request"),
