@@ -23,6 +23,7 @@ from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.rule_controls import RuleRuns, check_offered, control_of
+from klamm.control.timeline import Entry
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
@@ -200,7 +201,11 @@ class FaultLedger:
         """All rules by id, including removed ones."""
         self._earlier_hits = Counter[int]()
         """How often each of the rules given at startup was applied before the last reset, by rule id."""
-        self._hits = deque[dict[str, Any]](maxlen=_HITS_MAX)
+        self.hits = deque[Entry](maxlen=_HITS_MAX)
+        """The latest hits for the report's timeline, oldest first. Rules that only count are omitted.
+
+        A hit is recorded here before the fault takes effect, so it survives resets and killed nodes.
+        """
         self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
@@ -227,9 +232,7 @@ class FaultLedger:
 
     def note_hit(self, rule: Rule, request: str) -> None:
         if rule.name != INTERNAL:
-            self._hits.append(
-                {"time": StoppedClock().time_ms(), "text": f"fault {rule.id} ({rule.name}) hit {request}"}
-            )
+            self.hits.append(Entry(StoppedClock().time_ms(), "fault", f"fault {rule.id} ({rule.name}) hit {request}"))
 
     def run_control(self, rule: Rule) -> Reply[None]:
         """Start a rule's control, unless the rule has been removed since its hit."""
@@ -238,13 +241,6 @@ class FaultLedger:
         skipped = Reply[None]()
         skipped.resolve(None)
         return skipped
-
-    async def hits(self, cluster: ControlledCluster) -> list[dict[str, Any]]:
-        """Return the `time` and `text` of the latest hits, oldest first. Rules that only count are omitted.
-
-        The ledger records a hit before the fault takes effect, so the hits survive resets and killed nodes.
-        """
-        return [dict(each) for each in self._hits]
 
     async def remove(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> None:
         await self.collect_misses(cluster, chosen)

@@ -23,6 +23,17 @@ def similar_name(name: str, known: Iterable[str]) -> str | None:
     return by_letters[matches[0]] if matches else None
 
 
+def are_siblings(one: str, other: str) -> bool:
+    """Return whether two names differ on purpose: in a number, as "shard-1" and "shard-2", or by an added word.
+
+    For example, "orders-dlq" is a sibling of "orders", while "order" is probably a typo.
+    """
+    if re.sub(r"\d+", "0", one) == re.sub(r"\d+", "0", other):
+        return True
+    words, other_words = (set(re.split("[-_.]", name)) for name in (one, other))
+    return words < other_words or other_words < words
+
+
 def suggestion(name: str, known: Iterable[str]) -> str:
     """Return the end of an error message, such as "; did you mean orders?", or "" if no known name is similar."""
     similar = similar_name(name, known)

@@ -8,8 +8,10 @@ from __future__ import annotations
 import reprlib
 from collections import deque
 from collections.abc import Mapping
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from klamm.proxy.secrets import HIDDEN, is_secret_setting
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -25,7 +27,20 @@ _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 """The controls that are listed only if they fail."""
 _NEVER_LISTED: Final = frozenset({"report", "note"})
 _CLEANUPS: Final = frozenset({"clear", "reset", "restore"})
-_SHORT: Final = reprlib.Repr()
+
+
+class _ShortRepr(reprlib.Repr):
+    """Abbreviates an argument, and hides the values of keys such as `ssl.key.password` at any depth."""
+
+    def repr1(self, x: Any, level: int) -> str:
+        if isinstance(x, Mapping):
+            x = {key: HIDDEN if is_secret_setting(str(key)) else x[key] for key in islice(x, self.maxdict + 1)}
+        elif isinstance(x, bytes | bytearray):  # the base class would format all bytes before it abbreviates them
+            x = x[: 2 * self.maxother]
+        return super().repr1(x, level)
+
+
+_SHORT: Final = _ShortRepr()
 _SHORT.maxstring = _SHORT.maxother = 60
 
 

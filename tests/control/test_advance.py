@@ -26,12 +26,7 @@ from tests.control.timer_scenarios import (
 
 MINUTE_MS = 60_000
 CONFIG = settings(MINUTE_MS)
-NOTHING = {
-    "expired_members": 0,
-    "kept_members": 0,
-    "aborted_transactions": 0,
-    "deleted_records": 0,
-}
+NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}
 
 
 def world_of(cluster):
@@ -68,7 +63,7 @@ def test_the_result_counts_what_has_happened(cluster, world):
         dead.wire.close()
     assert cluster.advance(0) == cluster.advance("9m") == NOTHING | {"kept_members": 5}
     counts = {"expired_members": 2, "kept_members": 3, "aborted_transactions": 1, "deleted_records": 4}  # and a marker
-    assert cluster.advance("8d") == NOTHING | counts
+    assert cluster.advance("8d") == counts
     assert cluster.advance("100000h") == NOTHING | {"kept_members": 3}
 
 

@@ -4,7 +4,6 @@ import time
 
 import pytest
 
-from klamm.control.faults import FaultLedger
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
@@ -13,8 +12,7 @@ from tests.proxy.test_item_errors import produce
 
 
 def hits_of(cluster):
-    controlled = cluster._host._controlled
-    return cluster._host._call(controlled.singleton(FaultLedger).hits(controlled))
+    return [row for row in cluster.report()["timeline"] if row["kind"] == "fault"]
 
 
 @pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])

@@ -11,7 +11,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.network.dispatch import Dispatcher
-from klamm.testing import Cluster
+from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.control.members import member
 from tests.proxy.test_item_errors import ask, produce
@@ -94,6 +94,15 @@ def test_a_report_changes_nothing_and_does_not_wait_for_an_offline_partition():
         assert cluster.report()["topics"] == [{"topic": "t", "partitions": 2, "records": 1, "is_automatic": False}]
         with WireClient(cluster.nodes[1].bootstrap_servers) as client:
             assert [topic.name for topic in ask(client, MetadataRequest(topics=None), 12).topics] == ["t"]
+
+
+def test_the_timeline_hides_secrets():
+    with Cluster() as cluster:
+        with pytest.raises(ControlError):
+            cluster.control("create_topic", topic="t", config={"ssl.key.password": "hunter2"})
+        cluster.produce("t", values=[{"user": "alice", "password": "hunter2"}], headers={"api.key": "hunter2"})
+        text = cluster.report()["text"]
+    assert ("alice" in text, "hunter2" in text) == (True, False)
 
 
 def test_the_rules_of_a_restore_are_not_listed():

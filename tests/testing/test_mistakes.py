@@ -208,3 +208,10 @@ def test_a_healthy_test_has_no_cause():
         {"topic": "orders", "partitions": 1, "records": 1, "is_automatic": False},
     ]
     assert "billing: Empty, 0 members, lag 0; orders-0 at offset 1, ends at 1" in report["text"]
+
+
+def test_topics_that_differ_on_purpose_are_not_typos():
+    with Cluster(topics=["orders-dlq", "customers-1"]) as cluster:
+        for topic in ("orders", "customers-2"):
+            cluster.produce(topic, "tea")
+        assert cluster.report()["causes"] == []

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import groups
 from klamm.client.offsets import LATEST
-from klamm.control.names import partition_names, similar_name
+from klamm.control.names import are_siblings, partition_names, similar_name
 from klamm.control.requests.listing import requests
 from klamm.control.timeline import ENDED
 
@@ -103,7 +103,8 @@ class Diagnosis:
         topics, names = self._overview.topics, self._overview.topic_names or ()
         pairs: set[frozenset[str]] = set()
         for topic in sorted(topics.values(), key=lambda topic: topic.name in self._awaited_topics):
-            other = topics.get(similar_name(topic.name, names) or "") if topic.is_automatic else None
+            candidates = (name for name in topics if not are_siblings(name, topic.name))
+            other = topics.get(similar_name(topic.name, candidates) or "") if topic.is_automatic else None
             if (
                 other
                 and not (topic.records and other.records)

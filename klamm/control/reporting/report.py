@@ -41,9 +41,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         ledger = cluster.singleton(FaultLedger)
         faults = await ledger.describe_since(cluster, since)
         injected = {name_of(ledger.rule(row["id"]).error) for row in faults if row["hits"]}
-        entries += [
-            Entry(hit["time"], "fault", hit["text"]) for hit in await ledger.hits(cluster) if hit["time"] > since
-        ]
+        entries += [hit for hit in ledger.hits if hit.time > since]
     entries.sort(key=lambda each: each.time)
     errors = [row for row in recorded["errors"] if not _is_normal(row, injected)]
     result: results.Report = {
