@@ -54,12 +54,13 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
             CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
         )
     checked = checked_arguments(name, CONTROLS[name].parameters, given)
+    began_ms = cluster.clock.time_ms() + 1  # rounded up, because a test may begin and wait within one millisecond
     if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
         add_control(cluster, name, given)
     try:
         result = await _run(cluster.new_call(timeout_s), name, partial(function, **checked))
     except ControlError as error:
-        add_control(cluster, name, given, error)
+        add_control(cluster, name, given, error, began_ms)
         if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
             await _remember_failure(cluster)
         raise

@@ -55,6 +55,15 @@ class Entry(NamedTuple):
     group: str | None = None
     has_failed: bool = False
     is_cause: bool = False
+    began_ms: int | None = None
+    """When a control that has failed was called."""
+
+    def is_after(self, time_ms: int) -> bool:
+        """Return whether the entry belongs to the time after `time_ms`.
+
+        A wait that an earlier test has abandoned does not, even if it times out later.
+        """
+        return (self.time if self.began_ms is None else self.began_ms) > time_ms
 
 
 class Timeline:
@@ -69,7 +78,11 @@ class Timeline:
 
 
 def add_control(
-    cluster: ControlledCluster, name: str, arguments: Mapping[str, Any], error: ControlError | None = None
+    cluster: ControlledCluster,
+    name: str,
+    arguments: Mapping[str, Any],
+    error: ControlError | None = None,
+    began_ms: int | None = None,
 ) -> None:
     """Record a control with the arguments that its caller has given, or with `error` its failure."""
     is_poll = name == "wait" and str(arguments.get("hits")) == "0"
@@ -81,7 +94,9 @@ def add_control(
     if error is not None:
         text += f" failed: {error.message.removeprefix(f'{name} ').removeprefix('failed: ')}"
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
-    entry = Entry(cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None)
+    entry = Entry(
+        cluster.clock.time_ms(), "control", text[:_TEXT_MAX], name, topic, group, error is not None, began_ms=began_ms
+    )
     cluster.singleton(Timeline).has_moved_on |= name not in _CLEANUPS
     entries = cluster.singleton(Timeline).entries
     if entry.has_failed and entries and entries[-1].text == entry.text:  # the caller is polling

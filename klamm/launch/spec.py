@@ -77,7 +77,7 @@ class ClusterSpec(NamedTuple):
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
         """Parse a JSON object with any of the fields; null selects the default. Raises ValueError."""
-        values = json.loads(text)
+        values = json.loads(text, parse_float=_exact_number)
         if not isinstance(values, dict):
             raise ValueError('expected a JSON object, such as {"brokers": 3}')
         for name in values.keys() - cls._fields:
@@ -186,6 +186,13 @@ class ClusterSpec(NamedTuple):
         except StorageError as error:
             raise ValueError(str(error)) from None
         return levels
+
+
+def _exact_number(text: str) -> float:
+    """Parse a JSON number so that it keeps its digits in a seed's records."""
+    from klamm.schemas.exact_json import Number
+
+    return Number(text)
 
 
 def check_ports(option: str, first: int, count: int) -> None:

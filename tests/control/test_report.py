@@ -113,6 +113,15 @@ def test_the_rules_of_a_restore_are_not_listed():
     assert (report["faults"], [row for row in report["timeline"] if row["kind"] == "fault"]) == ([], [])
 
 
+def test_a_wait_of_an_earlier_test_is_not_blamed_on_the_next():
+    with Cluster(topics=["t"]) as cluster:
+        with pytest.raises(TimeoutError):
+            cluster.wait(topic="t", timeout=0.05)
+        (failed,) = cluster.report()["timeline"]
+        assert "No client" in cluster.report()["causes"][0]
+        assert cluster.report(since=failed["time"] - 10)["text"] == ""
+
+
 def warn(inside: NodeContext, text):
     logging.getLogger("klamm.server").warning("%s", text)
     yield

@@ -12,28 +12,12 @@ from klamm.kproto import errors
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.control import test_faults
 from tests.control.test_faults import FAILED, LISTING, listed, offset, send
 from tests.proxy.test_item_errors import produce
 
+shared, cluster, client = test_faults.shared, test_faults.cluster, test_faults.client  # fixtures
 WITH_PROCESSES = pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
-
-
-@pytest.fixture(scope="module")
-def shared():
-    with Cluster(topics=["t:2"], control=True) as running:
-        yield running
-
-
-@pytest.fixture
-def cluster(shared):
-    yield shared
-    shared.reset()
-
-
-@pytest.fixture
-def client(cluster):
-    with WireClient(cluster.bootstrap_servers) as connected:
-        yield connected
 
 
 def commit_with_an_expulsion(cluster, group, side):

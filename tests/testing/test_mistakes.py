@@ -71,16 +71,12 @@ def transaction_without_commit(cluster):
 
 
 def blocking_wait_in_an_async_test(cluster):
-    async def consume():
-        consumer = AIOKafkaConsumer("orders", **cluster.aiokafka_config, group_id="billing")
-        try:
-            await consumer.start()
-            await consumer.getone()
-        finally:
-            await consumer.stop()
+    async def consume(done):  # aiokafka leaks a connection if it is cancelled while it starts
+        async with AIOKafkaConsumer("orders", **cluster.aiokafka_config, group_id="billing"):
+            await done.wait()
 
     async def test():
-        async with cluster.run(consume):
+        async with cluster.run(consume, done := asyncio.Event(), stop=done.set):
             cluster.wait(group="billing", **SOON)
 
     asyncio.run(test())

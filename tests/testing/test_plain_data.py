@@ -6,6 +6,7 @@ import pytest
 from aiokafka import AIOKafkaProducer
 from kafka import KafkaProducer
 
+from klamm.launch.initial_topics import initial_seed
 from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster
 from tests.control.members import produce
@@ -34,6 +35,11 @@ def test_json_has_the_same_forms():
     )
     spec.check()
     assert spec.topics == [{"name": "a"}, "b"]
+
+
+def test_numbers_in_json_keep_their_digits():
+    spec = ClusterSpec.from_json('{"topics": [{"name": "a", "records": [{"value": [1.10]}]}]}')
+    assert initial_seed(spec, {}).records["a"][0].value == b"[1.10]"
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     cluster, since = call.cluster, since or 0
     recorded = await recorded_rows(cluster, since)
     timeline = cluster.singleton(Timeline)
-    entries = [each for each in timeline.entries if each.time > since]
+    entries = [each for each in timeline.entries if each.is_after(since)]
     entries += [Entry(row["time"], "group", row["text"]) for row in recorded["events"]]
     faults: list[results.RuleState] = []
     injected: set[str] = set()
@@ -83,7 +83,7 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
     if failure is not None and failure.time_ms > (since_ms or timeline.reset_ms):
         overview = failure
     is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
-    entries = [each for each in timeline.entries if each.time > (since_ms if is_before_reset else first_ms)]
+    entries = [each for each in timeline.entries if each.is_after(since_ms if is_before_reset else first_ms)]
     diagnosis = Diagnosis(call, overview, entries, first_ms)
     diagnosis.check_state()
     async with limited_step(call):
@@ -126,8 +126,8 @@ def _lines(result: results.Report, error_count: int, warning_count: int) -> Iter
             [*map(_line, timeline[-_TIMELINE_SHOWN:])],
             len(timeline),
         ),
-        ("topics", [*map(_topic_line, result["topics"])], 0),
-        ("groups", [*map(_group_line, result["groups"])], 0),
+        ("topics now", [*map(_topic_line, result["topics"])], 0),
+        ("groups now", [*map(_group_line, result["groups"])], 0),
         ("requests with errors", [*map(_line, result["errors"])], error_count),
         ("warnings", [*map(_line, result["warnings"])], warning_count),
         ("fault rules", [row["text"] for row in faults[-_SHOWN:]], len(faults)),
