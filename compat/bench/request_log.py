@@ -70,7 +70,9 @@ class Side:
     @contextmanager
     def topic(self, is_native: bool = True) -> Iterator[str]:
         name = f"bench-{next(self._numbers):04}"
-        row = CreateTopicsRequest.CreatableTopic(name=name, num_partitions=1, replication_factor=1)
+        row = CreateTopicsRequest.CreatableTopic(
+            name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]
+        )
         if not is_native:  # native code declines such a topic, as it declines transactions and replicated partitions
             row.configs = [row.CreatableTopicConfig(name="message.timestamp.type", value="LogAppendTime")]
         until_served(self.client, CreateTopicsRequest(topics=[row], timeout_ms=10_000), 5, lambda r: r.topics[0])
