@@ -25,6 +25,7 @@ _ELSEWHERE = {
     "Application": "klamm.testing.applications.application",
     "ApplicationError": "klamm.control.errors",
     "DecodedRecord": "klamm.schemas.record_json",
+    "Fault": "klamm.testing.faults",
     "Record": "klamm.control.results",
 }
 """Maps each public name that cannot be imported from `cluster.py` to the module that defines it."""
@@ -47,7 +48,8 @@ if TYPE_CHECKING:
     from klamm.control.results import Record
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing.applications.application import Application
-    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, ControlTimeoutError, Fault
+    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, ControlTimeoutError
+    from klamm.testing.faults import Fault
 else:
     # Import lazily: every pytest run imports this package for the plugin, even if no test needs a cluster.
 

@@ -28,7 +28,6 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
-from klamm.testing.faults import Fault as Fault
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel
@@ -183,7 +182,7 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
-class Cluster(Controls[Fault]):
+class Cluster(Controls["Fault"]):
     """A Kafka cluster for a test. It is ready when the `with` block begins, and is removed when the block ends.
 
     Numbers can also be given as strings, for example from an environment variable.
@@ -676,6 +675,8 @@ class Cluster(Controls[Fault]):
 
     def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
         __tracebackhide__ = True
+        from klamm.testing.faults import Fault
+
         if name == "reset":
             keep = testing.reset_keeps if arguments.get("keep") is None else arguments["keep"]
             arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
