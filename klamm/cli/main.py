@@ -31,6 +31,7 @@ COMMANDS: Final = {
     "quotas": ("commands.quotas", "list, set and delete quotas"),
     "cluster": ("cluster", "show the state of a running cluster, restart its nodes, or hand it over to Kafka"),
     "control": ("control", "in tests: reset, wait, inject faults, or make time pass"),
+    "explore": ("explore", "find an application's bugs by running it with one fault at a time"),
     "embed": ("embed", "run a cluster for tests written in another language"),
     "log": ("log", "show, check and repair the files of a data directory"),
     "compat": ("compat", "compare a server with real Kafka, and print a score card"),

@@ -1,0 +1,7 @@
+"""`klamm explore`: runs an application again and again, with one fault each time, and reports what goes wrong.
+
+Begin with `search.py`, which decides which runs are made. `run.py` is one run on its own cluster, and `instances.py`
+keeps the application's processes running in it. `behaviour.py` learns from a clean run what the application does,
+`faults.py` has the faults that may apply, and `outputs.py` compares a run's output with that of the clean runs.
+`findings.py` explains a verdict, and `text.py` and `html.py` print the result.
+"""

@@ -1,0 +1,111 @@
+"""What usually fixes a finding, in general and with each client library."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED
+
+if TYPE_CHECKING:
+    from klamm.explore.behaviour import Behaviour
+
+_Advice = tuple[str, dict[str, str]]
+"""A general sentence, and the details by client library."""
+
+_CHECK_WRITES: Final[_Advice] = (
+    "Check the result of every write, and do not commit the input if a write has failed.",
+    {
+        "librdkafka": "flush() does not raise: the error goes only to the delivery callback.",
+        "java": "Call get() on the future of send(), or pass a callback; flush() does not throw.",
+        "kafka-python": "Call get() on the future of send(); flush() does not raise.",
+        "aiokafka": "Use send_and_wait(), or await the future that send() returns.",
+        "franz-go": "Use ProduceSync, or check the error in the promise.",
+        "sarama": "Use a SyncProducer, or read the Errors() channel.",
+        "kafkajs": "Await send(), and let its error leave the handler.",
+    },
+)
+_COMMIT_LAST: Final[_Advice] = (
+    "Commit an offset only after its output is acknowledged.",
+    {
+        "librdkafka": "Set enable.auto.commit=false and commit after flush(), or set enable.auto.offset.store=false and "
+        "store the offset in the delivery callback.",
+        "java": "Set enable.auto.commit=false, and call commitSync() after the sends have completed.",
+        "kafka-python": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
+        "aiokafka": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
+        "franz-go": "Use DisableAutoCommit or AutoCommitMarks, and commit or mark after the writes.",
+        "sarama": "Call MarkMessage after the write has succeeded.",
+        "kafkajs": "Await the writes inside eachMessage.",
+    },
+)
+_EARLIEST: Final[_Advice] = (
+    "Start at the earliest offset if the group has no valid one.",
+    {
+        **dict.fromkeys(("librdkafka", "java"), "Set auto.offset.reset=earliest."),
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'Set auto_offset_reset="earliest".'),
+        "franz-go": "Set ConsumeResetOffset to the start.",
+        "sarama": "Set Consumer.Offsets.Initial to OffsetOldest.",
+        "kafkajs": "Subscribe with fromBeginning: true.",
+    },
+)
+_IDEMPOTENCE: Final[_Advice] = (
+    "Make the producer idempotent, so that the broker drops a repeated write.",
+    {
+        **dict.fromkeys(("librdkafka", "java"), "Set enable.idempotence=true."),
+        **dict.fromkeys(("kafka-python", "aiokafka"), "Set enable_idempotence=True."),
+        "franz-go": "Remove DisableIdempotentWrite.",
+        "sarama": "Set Producer.Idempotent.",
+        "kafkajs": "Create the producer with idempotent: true.",
+    },
+)
+_READ_COMMITTED: Final[_Advice] = (
+    "Read only committed records.",
+    {
+        **dict.fromkeys(("librdkafka", "java"), "Set isolation.level=read_committed."),
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'Set isolation_level="read_committed".'),
+        "franz-go": "Set FetchIsolationLevel(ReadCommitted()).",
+        "sarama": "Set Consumer.IsolationLevel to ReadCommitted.",
+        "kafkajs": "Do not set readUncommitted.",
+    },
+)
+_AT_LEAST_ONCE: Final = (
+    "At-least-once processing allows this. To avoid it, write the output and the offsets in one transaction, or let the "
+    "readers ignore a record that they have seen."
+)
+_REBALANCE: Final = "Expect a commit to fail after a rebalance: keep polling, and process the records again."
+_BY_KIND: Final = {
+    "tombstone": "Handle a record whose value is null: skip it, or treat it as a deletion.",
+    "garbage": "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
+    "markers-and-gaps": "Do not assume that offsets are consecutive, or that the last offset has a record.",
+    "aborted-record": "Do not assume that offsets are consecutive, or that the last offset has a record.",
+    "transaction-timeout": "If a transaction fails, abort it and go back to the committed offsets, or exit.",
+    "rebalance-at-write": _REBALANCE,
+    "rebalance-at-commit": _REBALANCE,
+    "second-member": "Finish or drop the work on a partition before it is revoked, and resume from the committed offset.",
+    "offset-out-of-range": "Decide what happens if retention has deleted the record at the committed offset.",
+}
+_RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
+
+
+def advice_for(kind: str, verdict: str, behaviour: Behaviour) -> str:
+    """Return what usually fixes this verdict after a fault of this kind."""
+    if (chosen := _with_details(kind, verdict, behaviour)) is not None:
+        general, details = chosen
+        return f"{general} With {behaviour.client}: {details[behaviour.client]}" if behaviour.client in details else general
+    if verdict == DUPLICATED:
+        return _AT_LEAST_ONCE
+    return _BY_KIND.get(kind, "This is fine if something restarts the application." if verdict == CRASHED else _RECOVER)
+
+
+def _with_details(kind: str, verdict: str, behaviour: Behaviour) -> _Advice | None:
+    if verdict == READ_ABORTED:
+        return _READ_COMMITTED
+    if verdict == DUPLICATED and kind == "lost-response":
+        return _IDEMPOTENCE
+    if verdict != LOST:
+        return None
+    if kind in ("refused-write", "lost-response"):
+        return _CHECK_WRITES
+    is_restart = kind.startswith(("kill", "graceful", "rebalance", "second"))
+    if kind == "offset-out-of-range" or (is_restart and behaviour.starts_at_latest):
+        return _EARLIEST
+    return _COMMIT_LAST if kind.startswith(("kill", "graceful")) else None

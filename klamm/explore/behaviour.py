@@ -1,0 +1,109 @@
+"""Learns from the requests of a clean run what an application does, and which client library it uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.results import LoggedRequest
+    from klamm.kproto.request import TopicPartition
+    from klamm.testing import Cluster
+
+COMMITS: Final = "OffsetCommit|TxnOffsetCommit|ShareAcknowledge"
+FETCHES: Final = "Fetch|ShareFetch"
+_JOINS: Final = "JoinGroup|*GroupHeartbeat"
+GROUP_APIS: Final = f"{_JOINS}|{COMMITS}|OffsetFetch"
+_CLIENTS: Final = {
+    "confluent-kafka": "librdkafka",
+    "librdkafka": "librdkafka",
+    "rdkafka": "librdkafka",
+    "apache-kafka-java": "java",
+    "aiokafka": "aiokafka",
+    "kafka-python": "kafka-python",
+    "kgo": "franz-go",
+    "sarama": "sarama",
+    "kafkajs": "kafkajs",
+}
+"""Maps the prefix of a software name or a default client id to the client library."""
+
+
+class Behaviour(NamedTuple):
+    """What an application has done in a clean run.
+
+    - `inputs` are the topics with seed records that it has read, and `written` the topics to which it has produced.
+    - `committed` are the topics in which it has committed offsets.
+    - `internal` are the topics that it has both written and read, such as a changelog.
+    - `commit_delay_s` is the time from its first write to its first commit.
+    - `pause_s` is the longest time between two of its writes.
+    - `is_batch` says whether it has exited by itself.
+    """
+
+    inputs: list[str]
+    written: list[str]
+    committed: list[str]
+    internal: list[str]
+    groups: list[str]
+    is_member: bool
+    is_transactional: bool
+    commits_in_transaction: bool
+    starts_at_latest: bool
+    is_batch: bool
+    commit_delay_s: float
+    pause_s: float
+    client: str
+
+
+def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behaviour:
+    fetches, writes, commits = (cluster.requests(api) for api in (FETCHES, "Produce", COMMITS))
+    read, written = _topics(fetches), _topics(writes)
+    inputs = sorted(read & {*seeded})
+    times_s = [each["time"] / 1000 for each in writes]
+    starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
+    return Behaviour(
+        inputs=inputs,
+        written=sorted(written),
+        committed=sorted(_topics(commits)),
+        internal=sorted(read & written) if written - read else [],
+        groups=sorted({group for each in cluster.requests(GROUP_APIS) for group in each["groups"]}),
+        is_member=bool(cluster.requests(_JOINS)),
+        is_transactional=bool(cluster.requests("EndTxn")),
+        commits_in_transaction=any(each["api"] == "TxnOffsetCommit" for each in commits),
+        starts_at_latest=any(starts),
+        is_batch=is_batch,
+        commit_delay_s=max(commits[0]["time"] / 1000 - times_s[0], 0) if commits and writes else 0,
+        pause_s=max((later - earlier for earlier, later in pairwise(times_s)), default=0),
+        client=_client(cluster, writes or fetches),
+    )
+
+
+def first_fetch_offsets(fetches: Iterable[LoggedRequest]) -> dict[TopicPartition, int]:
+    """Return the offset at which each partition was first fetched, leaving out offsets that were out of range."""
+    offsets: dict[TopicPartition, int] = {}
+    for each in fetches:
+        is_valid = each["api"] == "Fetch" and "OFFSET_OUT_OF_RANGE" not in each["errors"]
+        for topic in each["request"].get("topics", ()) if is_valid else ():
+            for row in topic["partitions"]:
+                offsets.setdefault((topic["topic"], row["partition"]), row["fetch_offset"])
+    return offsets
+
+
+def _topics(requests: Iterable[LoggedRequest]) -> set[str]:
+    return {topic for each in requests for topic in each["topics"]}
+
+
+def _client(cluster: Cluster, requests: Iterable[LoggedRequest]) -> str:
+    """Return the library that has sent the requests, or "" if it is unknown."""
+    software: Mapping[tuple[int, int], str] = {
+        (each["node"], each["connection"]): each["request"].get("client_software_name", "")
+        for each in cluster.requests("ApiVersions")
+    }
+    for each in requests:
+        for name in (software.get((each["node"], each["connection"]), ""), each["client_id"] or ""):
+            for prefix, library in _CLIENTS.items():
+                if name.lower().startswith(prefix):
+                    return library
+    return ""

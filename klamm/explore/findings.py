@@ -1,0 +1,130 @@
+"""Explains the verdict of a run: what klamm did, what the application did, and which records are affected."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.names import partition_names
+from klamm.explore import verdicts
+from klamm.explore.advice import advice_for
+from klamm.explore.behaviour import COMMITS
+from klamm.schemas.record_json import as_shown
+from klamm.system.processes import status_text
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.results import LoggedRequest
+    from klamm.explore.behaviour import Behaviour
+    from klamm.explore.faults import Fault
+    from klamm.explore.run import Run
+    from klamm.schemas.record_json import DecodedRecord
+
+_RECORDS_MAX: Final = 100
+_TIMELINE_MAX: Final = 300
+_OWN_CONTROLS: Final = ("offsets ", "records ", "wait ", "fault do=", "clear ")
+"""The controls with which a run only watches, or prepares its fault."""
+
+
+class Outcome(NamedTuple):
+    """A run with a fault, explained.
+
+    - `action` says what klamm did, `effect` what the application did, and `advice` what usually fixes that.
+    - `records` are the affected output records, and `output` the last lines that the application or the check printed.
+    - `timeline` has (seconds since the run began, text) pairs.
+    """
+
+    fault: str
+    verdict: str
+    action: str
+    effect: str
+    advice: str
+    records: list[dict[str, Any]]
+    output: list[str]
+    timeline: list[tuple[float, str]]
+
+
+def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, behaviour: Behaviour) -> Outcome:
+    missing, repeated, unknown = verdict.difference
+    affected = {verdicts.DUPLICATED: repeated, verdicts.READ_ABORTED: repeated + unknown}.get(verdict.name, missing)
+    last = run.crashes[-1] if run.crashes else run.application if verdict.name == verdicts.STUCK else None
+    return Outcome(
+        fault=fault.name,
+        verdict=verdict.name,
+        action=f"klamm {fault.description}.",
+        effect=_effect(run, verdict, affected, behaviour),
+        advice=advice_for(fault.kind, verdict.name, behaviour) if verdict.name in verdicts.FINDINGS else "",
+        records=[_shown(record) for record in affected[:_RECORDS_MAX]],
+        output=verdict.check_output or ([] if last is None else last.last_lines()),
+        timeline=_timeline(run),
+    )
+
+
+def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord], behaviour: Behaviour) -> str:
+    topics = ", ".join(sorted({record.topic for record in records}))
+    counted = f"{len(records)} record{'s' * (len(records) != 1)}"
+    exits = ""
+    if run.crashes:
+        times = "" if len(run.crashes) == 1 else f" {len(run.crashes)} times"
+        exits = f"The application exited{times} with {status_text(run.crashes[-1].result)}, and klamm restarted it. "
+    if verdict.check_output or (verdict.name in (verdicts.LOST, verdicts.DUPLICATED, verdicts.READ_ABORTED) and not records):
+        return f"{exits}The application came to rest, but the command of --check failed."
+    match verdict.name:
+        case verdicts.LOST:
+            passed = "has moved past its input" if behaviour.inputs else "went on"
+            return f"{exits}The application {passed}, but never wrote {counted} to {topics}."
+        case verdicts.STUCK:
+            behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
+            state = "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
+            return f"{exits}{state}{behind and ' in '}{behind}{f', and did not write {counted} to {topics}' * bool(records)}."
+        case verdicts.DUPLICATED:
+            return f"{exits}The application wrote {counted} to {topics} again."
+        case verdicts.READ_ABORTED:
+            return f"{exits}The application processed the aborted record, and wrote {counted} to {topics} for it."
+        case verdicts.CRASHED:
+            return f"{exits}It then finished its work."
+        case verdicts.UNKNOWN:
+            return f"{exits}The application wrote other records in place of {counted} in {topics}, so klamm cannot judge the run."
+        case verdicts.NOT_REACHED:
+            return "The run did not reach the point of this fault."
+    return "The application finished its work."
+
+
+def _shown(record: DecodedRecord) -> dict[str, Any]:
+    key, value = (as_shown(each) if isinstance(each, bytes) else each for each in (record.key, record.value))
+    return {"topic": record.topic, "key": key, "value": value}
+
+
+def record_text(record: dict[str, Any]) -> str:
+    key, value = (json.dumps(record[part], ensure_ascii=False)[:120] for part in ("key", "value"))
+    return f"{record['topic']}: {'' if record['key'] is None else f'{key} -> '}{value}"
+
+
+def _timeline(run: Run) -> list[tuple[float, str]]:
+    rows: list[tuple[float, str]] = [
+        (row["time"], row["text"].partition(" records=[")[0])
+        for row in run.cluster.report(timeout=0)["timeline"]
+        if not row["text"].startswith(_OWN_CONTROLS) and not (row["kind"] == "control" and " failed: " in row["text"])
+    ]
+    rows += [(each["time"], _request_text(each)) for each in run.cluster.requests(f"Produce|{COMMITS}|EndTxn")]
+    rows.sort(key=lambda row: int(row[0]))
+    return [(round((time_ms - rows[0][0]) / 1000, 3), text) for time_ms, text in rows[:_TIMELINE_MAX]]
+
+
+def _request_text(entry: LoggedRequest) -> str:
+    result = ", ".join(entry["errors"]) or ("no response" if entry["response"] is None else "")
+    return f"the application {', '.join(_request_items(entry)) or 'sends ' + entry['api']}{result and ': '}{result}"
+
+
+def _request_items(entry: LoggedRequest) -> Iterator[str]:
+    request = entry["request"]
+    if "committed" in request:
+        yield f"{'commits' if request['committed'] else 'aborts'} its transaction"
+    for topic in request.get("topic_data", ()):
+        for row in topic["partition_data"]:
+            count = sum(batch["count"] or 0 for batch in row["records"] or ())
+            yield f"writes {count} record{'s' * (count != 1)} to {topic['name']}-{row['index']}"
+    for topic in request.get("topics", ()) if entry["api"].endswith("OffsetCommit") else ():
+        for row in topic["partitions"]:
+            yield f"commits offset {row['committed_offset']} in {topic['name']}-{row['partition_index']}"

@@ -1,0 +1,29 @@
+"""What the user wants to explore, and the error that ends an exploration."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from klamm.control.seed import Seed
+from klamm.tuples import NamedTuple
+
+
+class ExploreError(RuntimeError):
+    """The application cannot be explored. The message says why, and what to do."""
+
+
+class Options(NamedTuple):
+    """The options of `klamm explore`. `check` and `before` are shell commands, and a `jobs` of None means automatic."""
+
+    command: Sequence[str]
+    seed: Seed
+    check: str | None = None
+    before: str | None = None
+    jobs: int | None = None
+    port: int = 0
+    registry: int | bool = False
+    settings: Mapping[str, str] = {}
+    engine: str = "klamm"
+    start_timeout_s: float = 30
+    quiet_s: float = 1.5
+    patience_s: float = 15

@@ -1,0 +1,55 @@
+"""The result of an exploration as plain data. It is the content of `--json`, and the source of the text and the page."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Any
+
+from klamm.explore.verdicts import DUPLICATED, FINDINGS, LOST, READ_ABORTED, STUCK
+
+if TYPE_CHECKING:
+    from klamm.explore.search import Exploration
+
+Accepted = Collection[tuple[str, str]]
+"""Known findings, as (verdict, fault) pairs."""
+
+
+def parse_accepted(text: str) -> Accepted:
+    """Parse the content of an `--accept` file: lines of a verdict and a fault, or an earlier `--json` file.
+
+    Raises ValueError.
+    """
+    if text.lstrip().startswith("{"):
+        try:
+            return {(each["verdict"], each["fault"]) for each in json.loads(text)["findings"]}
+        except (KeyError, TypeError):
+            raise ValueError("it is JSON, but not a file that --json has written") from None
+    accepted = set()
+    for number, line in enumerate(text.splitlines(), 1):
+        if words := line.partition("#")[0].split():
+            if len(words) != 2 or words[0].lower() not in FINDINGS:
+                raise ValueError(f"line {number} must have a verdict ({', '.join(FINDINGS)}) and a fault, as in 'stuck garbage:orders'")
+            accepted.add((words[0].lower(), words[1]))
+    return accepted
+
+
+def summarize(exploration: Exploration, accepted: Accepted, replay_of: Callable[[str], str], *, is_exactly_once: bool) -> dict[str, Any]:
+    """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
+    baseline, outcomes = exploration
+    failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
+    findings = []
+    for outcome in sorted((each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)):
+        is_accepted = (outcome.verdict, outcome.fault) in accepted
+        timeline = [{"seconds": seconds, "text": text} for seconds, text in outcome.timeline]
+        flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
+        findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
+    behaviour = baseline.behaviour
+    return {
+        "inputs": behaviour.inputs,
+        "outputs": baseline.expectation.topics,
+        "client": behaviour.client,
+        "notes": baseline.notes,
+        "findings": findings,
+        "runs": [{"fault": each.fault, "verdict": each.verdict, "effect": each.effect} for each in outcomes],
+    }

@@ -1,0 +1,61 @@
+"""Formats the summary of an exploration for a terminal."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from klamm.explore.findings import record_text
+from klamm.explore.verdicts import FINDINGS, PASSED
+
+_WIDTH: Final = 100
+_RECORDS_SHOWN, _OUTPUT_SHOWN = 3, 3
+
+
+def report(summary: Mapping[str, Any], *, has_timelines: bool) -> str:
+    """Explain the failures in full, and list the other findings in one line each, unless `has_timelines` is set."""
+    lines = [headline(summary), *(line for note in summary["notes"] for line in _wrapped(note, ""))]
+    explained = [each for each in summary["findings"] if each["is_failure"] or has_timelines]
+    for finding in explained:
+        lines += ["", *_explanation(finding)]
+        if has_timelines:
+            lines += [f"  {row['seconds']:7.3f} s  {row['text']}" for row in finding["timeline"]]
+    brief = [each for each in summary["findings"] if each not in explained]
+    brief += [each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)]
+    if brief:
+        lines += ["", "Notes (--replay FAULT explains one):"]
+        lines += [f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief]
+    return "".join(f"{_printable(line)}\n" for line in [*lines, "", totals(summary)])
+
+
+def headline(summary: Mapping[str, Any]) -> str:
+    reads, writes = (", ".join(summary[key]) or "no topic" for key in ("inputs", "outputs"))
+    return f"The application reads {reads}, and klamm compares its output in {writes}."
+
+
+def totals(summary: Mapping[str, Any]) -> str:
+    counts = Counter(each["verdict"] for each in summary["runs"])
+    names = sorted(counts, key=lambda name: FINDINGS.index(name) if name in FINDINGS else len(FINDINGS))
+    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names)}"
+
+
+def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
+    yield f"{finding['verdict']} {finding['fault']}"
+    yield from _wrapped(f"{finding['action']} {finding['effect']}", "  ")
+    yield from (f"    {record_text(record)}" for record in finding["records"][:_RECORDS_SHOWN])
+    if len(finding["records"]) > _RECORDS_SHOWN:
+        yield "    ..."
+    yield from (f"    | {line[:200]}" for line in finding["output"][-_OUTPUT_SHOWN:])
+    yield from _wrapped(f"Fix: {finding['advice']}", "  ")
+    yield f"  Replay: {finding['replay']}"
+
+
+def _wrapped(text: str, indent: str) -> list[str]:
+    return textwrap.wrap(text, _WIDTH, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)
+
+
+def _printable(line: str) -> str:
+    """Escape control characters, because records and output could otherwise steer the terminal."""
+    return "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in line)
