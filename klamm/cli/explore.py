@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from klamm.cli.connecting import report
+from klamm.cli.connecting import plain, report
 from klamm.explore.options import ExploreError, Options
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
@@ -45,7 +45,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--jobs", type=int, metavar="N", help="the number of runs at a time (default: several, if that works)")
     add = parser.add_argument_group("the cluster").add_argument
     add("--port", type=int, help="a fixed port for the broker, if the application cannot take an address")
-    add("--registry", nargs="?", type=int, const=0, metavar="PORT", help="run a Schema Registry (default: if the seed has schemas)")
+    add(
+        "--registry",
+        nargs="?",
+        type=int,
+        const=0,
+        metavar="PORT",
+        help="run a Schema Registry (default: if the seed has schemas)",
+    )
     add("--override", action="append", default=[], metavar="KEY=VALUE", help="set a broker setting; can be repeated")
     add("--engine", metavar="NAME", help="klamm, or kafka to confirm a finding on Apache Kafka (default: klamm)")
     add = parser.add_argument_group("timing").add_argument
@@ -55,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("patience", "how long it may make no progress before it counts as stuck"),
     ):
         add(f"--{name.replace('_', '-')}", metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
-    parser.add_argument("command", nargs="+", metavar="COMMAND", help="the application's command, after --")
+    parser.add_argument("words", nargs="+", metavar="COMMAND", help="the application's command, after --")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -70,14 +77,19 @@ def run(args: argparse.Namespace) -> int:
         interrupt_on_stop()
         with _progress_bar() as on_progress:
             exploration = explore(options, args.replay or (), on_progress)
-        summary = summarize(exploration, accepted, lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once)
+        summary = summarize(
+            exploration, accepted, lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once
+        )
         sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         if args.json:
             args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
         if args.html:
             args.html.write_text(html.page(summary), encoding="utf-8", errors="backslashreplace")
     except (ExploreError, ClusterError, ValueError, OSError) as error:
-        return report(error, 2)
+        first, *others = str(error).splitlines()
+        status = report(first, 2)
+        sys.stderr.writelines(f"  {plain(line)}\n" for line in others)
+        return status
     except KeyboardInterrupt:
         return report("interrupted", _INTERRUPTED)
     return int(any(finding["is_failure"] for finding in summary["findings"]))
@@ -106,7 +118,7 @@ def _options(args: argparse.Namespace) -> Options:
                 raise ValueError(f"--{name.replace('_', '-')} must be above 0: seconds, or {DURATIONS}; not {given!r}")
             times_s[f"{name}_s"] = time_ms / 1000
     return Options(
-        args.command, seed, args.check, args.before, args.jobs, args.port or 0,
+        args.words, seed, args.check, args.before, args.jobs, args.port or 0,
         args.registry or args.registry == 0 or bool(seed.schemas), parse_overrides(args.override),
         args.engine or "klamm", **times_s,
     )  # fmt: skip
@@ -128,7 +140,7 @@ def _replay(args: argparse.Namespace, fault: str) -> str:
         if (value := getattr(args, name)) is not None:
             words += [f"--{name.replace('_', '-')}", str(value)]
     words += [word for setting in args.override for word in ("--override", setting)]
-    return shlex.join([*words, *["--exactly-once"] * args.exactly_once, "--replay", fault, "--", *args.command])
+    return shlex.join([*words, *["--exactly-once"] * args.exactly_once, "--replay", fault, "--", *args.words])
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ _Advice = tuple[str, dict[str, str]]
 _CHECK_WRITES: Final[_Advice] = (
     "Check the result of every write, and do not commit the input if a write has failed.",
     {
-        "librdkafka": "flush() does not raise: the error goes only to the delivery callback.",
+        "librdkafka": "In librdkafka, flush() does not raise: the error goes only to the delivery callback.",
         "java": "Call get() on the future of send(), or pass a callback; flush() does not throw.",
         "kafka-python": "Call get() on the future of send(); flush() does not raise.",
         "aiokafka": "Use send_and_wait(), or await the future that send() returns.",
@@ -27,8 +27,8 @@ _CHECK_WRITES: Final[_Advice] = (
 _COMMIT_LAST: Final[_Advice] = (
     "Commit an offset only after its output is acknowledged.",
     {
-        "librdkafka": "Set enable.auto.commit=false and commit after flush(), or set enable.auto.offset.store=false and "
-        "store the offset in the delivery callback.",
+        "librdkafka": "Set enable.auto.commit=false and commit after flush(), or set enable.auto.offset.store=false "
+        "and store the offset in the delivery callback.",
         "java": "Set enable.auto.commit=false, and call commitSync() after the sends have completed.",
         "kafka-python": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
         "aiokafka": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
@@ -68,8 +68,8 @@ _READ_COMMITTED: Final[_Advice] = (
     },
 )
 _AT_LEAST_ONCE: Final = (
-    "At-least-once processing allows this. To avoid it, write the output and the offsets in one transaction, or let the "
-    "readers ignore a record that they have seen."
+    "At-least-once processing allows this. To avoid it, write the output and the offsets in one transaction, or let "
+    "the readers ignore a record that they have seen."
 )
 _REBALANCE: Final = "Expect a commit to fail after a rebalance: keep polling, and process the records again."
 _BY_KIND: Final = {
@@ -80,7 +80,7 @@ _BY_KIND: Final = {
     "transaction-timeout": "If a transaction fails, abort it and go back to the committed offsets, or exit.",
     "rebalance-at-write": _REBALANCE,
     "rebalance-at-commit": _REBALANCE,
-    "second-member": "Finish or drop the work on a partition before it is revoked, and resume from the committed offset.",
+    "second-member": "Finish or drop a partition's work before it is revoked, and resume from the committed offset.",
     "offset-out-of-range": "Decide what happens if retention has deleted the record at the committed offset.",
 }
 _RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
@@ -90,7 +90,11 @@ def advice_for(kind: str, verdict: str, behaviour: Behaviour) -> str:
     """Return what usually fixes this verdict after a fault of this kind."""
     if (chosen := _with_details(kind, verdict, behaviour)) is not None:
         general, details = chosen
-        return f"{general} With {behaviour.client}: {details[behaviour.client]}" if behaviour.client in details else general
+        return (
+            f"{general} With {behaviour.client}: {details[behaviour.client]}"
+            if behaviour.client in details
+            else general
+        )
     if verdict == DUPLICATED:
         return _AT_LEAST_ONCE
     return _BY_KIND.get(kind, "This is fine if something restarts the application." if verdict == CRASHED else _RECOVER)

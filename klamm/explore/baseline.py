@@ -37,7 +37,11 @@ class _CleanRun(NamedTuple):
 
     @property
     def counts(self) -> dict[str, int]:
-        return {topic: len(records) for topic, records in self.output.items() if records and topic not in self.behaviour.internal}
+        return {
+            topic: len(records)
+            for topic, records in self.output.items()
+            if records and topic not in self.behaviour.internal
+        }
 
 
 def learn(options: Options, cancelled: threading.Event) -> Baseline:
@@ -48,30 +52,38 @@ def learn(options: Options, cancelled: threading.Event) -> Baseline:
         first = _CleanRun(behaviour._replace(starts_at_latest=True), output)
     if not first.behaviour.inputs and not first.behaviour.written:
         seeded = ", ".join(options.seed.records) or "none"
-        raise ExploreError(f"the application has neither written a record nor read a topic with seed records ({seeded})")
+        raise ExploreError(
+            f"the application has neither written a record nor read a topic with seed records ({seeded})"
+        )
     notes: list[str] = []
     others, holds_back, jobs = _repeat(options, first, cancelled, notes)
     outputs = [{topic: each.output.get(topic, ()) for topic in each.counts} for each in (first, *others)]
     expectation = Expectation(outputs)
-    for topic in expectation.varying:
+    if varying := ", ".join(expectation.varying):
         notes.append(
-            f"The clean runs wrote different numbers of records to {topic}, so klamm cannot judge that topic. If the "
+            f"The clean runs wrote different numbers of records to {varying}, so klamm cannot judge that. If the "
             "application keeps state between runs, put it into $KLAMM_RUN_DIR or clear it with --before."
         )
     if not expectation.topics and options.check is None:
-        notes.append("klamm cannot tell whether records are lost or duplicated, because it has no output to compare: use --check.")
+        notes.append("klamm has no output to compare, so it cannot tell whether records are lost: use --check.")
     return Baseline(first.behaviour, expectation, holds_back, jobs, notes)
 
 
-def _repeat(options: Options, first: _CleanRun, cancelled: threading.Event, notes: list[str]) -> tuple[list[_CleanRun], bool, int]:
+def _repeat(
+    options: Options, first: _CleanRun, cancelled: threading.Event, notes: list[str]
+) -> tuple[list[_CleanRun], bool, int]:
     """Repeat the clean run as the runs with faults will be made: side by side, and with records held back.
 
     If that changes the output, give up first the one and then the other. Returns the runs, whether records can be held
     back, and the number of jobs.
     """
-    can_split = not first.behaviour.is_batch and any(len(options.seed.records[each]) > 1 for each in first.behaviour.inputs)
+    can_split = not first.behaviour.is_batch and any(
+        len(options.seed.records[each]) > 1 for each in first.behaviour.inputs
+    )
     is_shared = options.port or options.check or options.before or options.registry not in (False, True)
-    jobs = options.jobs or (1 if is_shared or options.engine != "klamm" else min(_JOBS_PER_CORE * (os.cpu_count() or 1), _JOBS_MAX))
+    jobs = options.jobs or (
+        1 if is_shared or options.engine != "klamm" else min(_JOBS_PER_CORE * (os.cpu_count() or 1), _JOBS_MAX)
+    )
 
     def again(holds_back: bool) -> _CleanRun:
         return _clean_run(options, first, cancelled, holds_back=holds_back)
@@ -86,13 +98,15 @@ def _repeat(options: Options, first: _CleanRun, cancelled: threading.Event, note
         second, can_split = again(False), False
     elif jobs > 1 and second.counts == first.counts:
         notes.append(
-            "Two instances on different clusters disturb each other, so the runs are made one at a time. They may share "
-            "a port or a directory: see $KLAMM_RUN_DIR."
+            "Two instances on different clusters disturb each other, so the runs are made one at a time. They may "
+            "share a port or a directory: see $KLAMM_RUN_DIR."
         )
     return [second], can_split, 1
 
 
-def _clean_run(options: Options, earlier: _CleanRun | None, cancelled: threading.Event, *, holds_back: bool = False) -> _CleanRun:
+def _clean_run(
+    options: Options, earlier: _CleanRun | None, cancelled: threading.Event, *, holds_back: bool = False
+) -> _CleanRun:
     with new_run(options, earlier and earlier.behaviour, cancelled, holds_back=holds_back) as run:
         run.begin()
         if holds_back:
@@ -103,9 +117,9 @@ def _clean_run(options: Options, earlier: _CleanRun | None, cancelled: threading
         behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)
         run.stop()
         run.look()
-        if options.check and not (behaviour.starts_at_latest and earlier is None):
-            if (check := run.launcher.run_shell("--check", options.check)).error:
-                raise ExploreError(f"--check fails without a fault: {check.error}")
+        has_skipped = behaviour.starts_at_latest and earlier is None
+        if options.check and not has_skipped and (check := run.launcher.run_shell("--check", options.check)).error:
+            raise ExploreError(f"--check fails without a fault: {check.error}")
         return _CleanRun(behaviour._replace(written=observe(run.cluster, (), is_batch=is_batch).written), run.output)
 
 
@@ -116,9 +130,9 @@ def _wait(run: Run, condition: Callable[[], bool]) -> None:
     while not run.until(lambda: run.crashes or condition(), 1) and not run.has_finished:
         if not run.has_connected and run.is_stuck:
             raise ExploreError(
-                f"the application has not connected within {options.start_timeout_s:g} s. It must take the address from "
-                "KAFKA_BOOTSTRAP_SERVERS or from {bootstrap_servers} in the command; otherwise use --port. If it starts "
-                f"slowly, raise --start-timeout.{_last_output(run)}"
+                f"the application has not connected within {options.start_timeout_s:g} s. It must take the address "
+                "from KAFKA_BOOTSTRAP_SERVERS or from {bootstrap_servers} in the command; otherwise use --port. If it "
+                f"starts slowly, raise --start-timeout.{_last_output(run)}"
             )
         if real_time.monotonic() - began_s > limit_s:
             raise ExploreError(
@@ -137,9 +151,9 @@ def _is_at_rest(run: Run, earlier: _CleanRun | None) -> bool:
         return False
     if not run.has_fetched and not written:
         return run.quiet_s > run.options.patience_s
-    if earlier is not None and earlier.counts and run.options.check is None:
-        if all(len(run.output.get(topic, ())) >= count for topic, count in earlier.counts.items()):
-            return run.quiet_s >= quiet_s / 3
+    counts = {} if earlier is None or run.options.check else earlier.counts
+    if counts and all(len(run.output.get(topic, ())) >= count for topic, count in counts.items()):
+        return run.quiet_s >= quiet_s / 3
     read = [*{row["topic"] for row in run.positions} & run.options.seed.records.keys()]
     return run.quiet_s >= (quiet_s if read and run.unread(read) == [] else max(quiet_s, _AUTO_COMMIT_S))
 

@@ -54,14 +54,24 @@ def plan(behaviour: Behaviour, options: Options, *, holds_back: bool) -> list[Fa
     if behaviour.is_member and holds_back:
         description = "started a second instance, waited until it had joined the group, and then stopped it again"
         faults.append(Fault("second-member", "", description, _second_member))
-    return faults + [fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in _in_the_input(behaviour, options, topic)]
+    return faults + [
+        fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in _in_the_input(behaviour, options, topic)
+    ]
 
 
 def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
     write, first = {"api": "Produce", "topic": topic}, f"the first write to {topic}"
-    yield Fault("refused-write", topic, f"refused {first} with {_REFUSAL}", partial(_inject, "error", write | {"error": _REFUSAL}))
     yield Fault(
-        "lost-response", topic, f"stored {first}, but closed the connection before the response", partial(_inject, "lose_response", write)
+        "refused-write",
+        topic,
+        f"refused {first} with {_REFUSAL}",
+        partial(_inject, "error", write | {"error": _REFUSAL}),
+    )
+    yield Fault(
+        "lost-response",
+        topic,
+        f"stored {first}, but closed the connection before the response",
+        partial(_inject, "lose_response", write),
     )
     if behaviour.inputs:  # without an input, a restarted application has nothing from which to repeat its work
         stall_s = min(behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S) if behaviour.committed else 0
@@ -84,26 +94,38 @@ def _at_a_commit(behaviour: Behaviour, options: Options) -> Iterator[Fault]:
             description = "stored the first commit, and killed the application before the response"
             yield Fault("kill-after-commit", "", description, partial(_kill, commit, "response", 0))
         if behaviour.inputs and not behaviour.written:
-            yield Fault("graceful-stop", "", "sent SIGTERM to the application during its first commit", partial(_stop, commit))
+            yield Fault(
+                "graceful-stop", "", "sent SIGTERM to the application during its first commit", partial(_stop, commit)
+            )
     if behaviour.is_member and behaviour.committed:
         description = "removed the application from its group just before its first commit, so that the commit failed"
         yield Fault("rebalance-at-commit", "", description, partial(_expel, {"api": "*OffsetCommit"}))
     if behaviour.is_transactional and options.engine == "klamm":
         description = "made the first transaction time out just before its commit"
-        yield Fault("transaction-timeout", "", description, partial(_inject, "run", {"api": "EndTxn", "control": "advance 16m"}))
+        yield Fault(
+            "transaction-timeout", "", description, partial(_inject, "run", {"api": "EndTxn", "control": "advance 16m"})
+        )
 
 
 def _in_the_input(behaviour: Behaviour, options: Options, topic: str) -> Iterator[Fault]:
     if topic in behaviour.committed and len(behaviour.groups) == 1:
-        description = f"deleted the record at the group's committed offset in {topic}, as retention does during a long outage"
+        description = (
+            f"deleted the record at the group's committed offset in {topic}, as retention does during a long outage"
+        )
         yield Fault("offset-out-of-range", topic, description, partial(_out_of_range, behaviour.groups[0], topic))
     odd = partial(_odd_record, topic)
     yield Fault("tombstone", topic, f"wrote a record without a value to {topic}", partial(odd, {"value": None}), 1)
-    yield Fault("garbage", topic, f"wrote a record to {topic} whose value cannot be parsed", partial(odd, {"value": _GARBAGE}), 1)
+    yield Fault(
+        "garbage",
+        topic,
+        f"wrote a record to {topic} whose value cannot be parsed",
+        partial(odd, {"value": _GARBAGE}),
+        1,
+    )
     description = f"wrote a copy of the first record to {topic}, in a transaction that it aborted"
     yield Fault("aborted-record", topic, description, partial(odd, {"transaction": "aborted"}), 1)
     has_gaps = options.engine == "klamm"
-    description = f"wrote the records to {topic} in transactions{' and after gaps' * has_gaps}, so that some offsets have no record"
+    description = f"wrote {topic} in transactions{' and with gaps' * has_gaps}, so that some offsets have no record"
     yield Fault("markers-and-gaps", topic, description, partial(_markers_and_gaps, topic, _GAP * has_gaps))
 
 

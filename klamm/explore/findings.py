@@ -68,7 +68,9 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
     if run.crashes:
         times = "" if len(run.crashes) == 1 else f" {len(run.crashes)} times"
         exits = f"The application exited{times} with {status_text(run.crashes[-1].result)}, and klamm restarted it. "
-    if verdict.check_output or (verdict.name in (verdicts.LOST, verdicts.DUPLICATED, verdicts.READ_ABORTED) and not records):
+    if verdict.check_output or (
+        verdict.name in (verdicts.LOST, verdicts.DUPLICATED, verdicts.READ_ABORTED) and not records
+    ):
         return f"{exits}The application came to rest, but the command of --check failed."
     match verdict.name:
         case verdicts.LOST:
@@ -76,8 +78,11 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
             return f"{exits}The application {passed}, but never wrote {counted} to {topics}."
         case verdicts.STUCK:
             behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
-            state = "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
-            return f"{exits}{state}{behind and ' in '}{behind}{f', and did not write {counted} to {topics}' * bool(records)}."
+            state = (
+                "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
+            )
+            unwritten = f", and did not write {counted} to {topics}" if records else ""
+            return f"{exits}{state}{behind and ' in '}{behind}{unwritten}."
         case verdicts.DUPLICATED:
             return f"{exits}The application wrote {counted} to {topics} again."
         case verdicts.READ_ABORTED:
@@ -85,7 +90,7 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
         case verdicts.CRASHED:
             return f"{exits}It then finished its work."
         case verdicts.UNKNOWN:
-            return f"{exits}The application wrote other records in place of {counted} in {topics}, so klamm cannot judge the run."
+            return f"{exits}The application wrote other records in place of {counted} in {topics}."
         case verdicts.NOT_REACHED:
             return "The run did not reach the point of this fault."
     return "The application finished its work."

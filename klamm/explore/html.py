@@ -32,7 +32,9 @@ def page(summary: Mapping[str, Any]) -> str:
     parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), totals(summary), *summary["notes"]))]
     parts += [part for finding in summary["findings"] for part in _section(finding)]
     parts.append("<h2>All runs</h2><table><tr><th>Verdict<th>Fault<th>What happened")
-    parts += ["<tr>" + "".join(f"<td>{escape(run[key])}" for key in ("verdict", "fault", "effect")) for run in summary["runs"]]
+    parts += [
+        "<tr>" + "".join(f"<td>{escape(run[key])}" for key in ("verdict", "fault", "effect")) for run in summary["runs"]
+    ]
     return "\n".join([*parts, "</table></html>\n"])
 
 

@@ -30,7 +30,9 @@ class Launcher:
 
     def run_shell(self, option: str, line: str) -> CommandLaunch:
         """Run the shell command of `option` to its end. Raises ExploreError if it does not end."""
-        launch = self._launch([os.environ.get("COMSPEC", "cmd"), "/c", line] if os.name == "nt" else ["/bin/sh", "-c", line], {})
+        launch = self._launch(
+            [os.environ.get("COMSPEC", "cmd"), "/c", line] if os.name == "nt" else ["/bin/sh", "-c", line], {}
+        )
         if not launch.ended.wait(_SHELL_S):
             raise ExploreError(f"the command of {option} has not ended within {_SHELL_S:g} s")
         return launch

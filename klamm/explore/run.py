@@ -36,7 +36,9 @@ class Cancelled(Exception):
 
 
 @contextlib.contextmanager
-def new_run(options: Options, behaviour: Behaviour | None, cancelled: threading.Event, *, holds_back: bool) -> Iterator[Run]:
+def new_run(
+    options: Options, behaviour: Behaviour | None, cancelled: threading.Event, *, holds_back: bool
+) -> Iterator[Run]:
     """Start a cluster with the seed's topics and schemas, and run the `--before` command. Raises ExploreError."""
     arguments: dict[str, Any] = {"port": options.port, "registry": options.registry, "config": options.settings}
     with (
@@ -143,7 +145,9 @@ class Run:
         assert self.behaviour is not None
         counts = {topic.name: topic.partitions for topic in self.options.seed.topics}
         fetched = first_fetch_offsets(self.cluster.requests("Fetch", since=self._started_ms))
-        return all((topic, index) in fetched for topic in self.behaviour.inputs for index in range(max(counts[topic], 1)))
+        return all(
+            (topic, index) in fetched for topic in self.behaviour.inputs for index in range(max(counts[topic], 1))
+        )
 
     # -- the application's process --
 
@@ -198,7 +202,13 @@ class Run:
     def has_finished(self) -> bool:
         """Whether an application that is meant to exit by itself has done so."""
         launch, may_finish = self.application, self.behaviour is None or self.behaviour.is_batch
-        return may_finish and launch is not None and launch.ended.is_set() and launch.result == 0 and not launch.is_stopping
+        return (
+            may_finish
+            and launch is not None
+            and launch.ended.is_set()
+            and launch.result == 0
+            and not launch.is_stopping
+        )
 
     @property
     def is_crash_looping(self) -> bool:
@@ -259,7 +269,9 @@ class Run:
             self._progress, self._progressed_s, self._crashes_at_progress = progress, now_s, len(self.crashes)
 
     def _find_groups(self) -> None:
-        self.groups |= {name for each in self.cluster.requests(GROUP_APIS, since=self._started_ms) for name in each["groups"]}
+        self.groups |= {
+            name for each in self.cluster.requests(GROUP_APIS, since=self._started_ms) for name in each["groups"]
+        }
 
     def _positions_of(self, group: str) -> list[PartitionOffset]:
         with contextlib.suppress(ControlError):  # the group does not exist yet
@@ -282,7 +294,9 @@ class Run:
         if not self.has_connected and not self.is_crash_looping:
             return real_time.monotonic() - self._started_s > self.options.start_timeout_s
         pause_s = self.behaviour.pause_s + self.behaviour.commit_delay_s if self.behaviour else 0
-        return self.is_crash_looping or real_time.monotonic() - self._progressed_s > max(self.options.patience_s, 2.5 * pause_s)
+        return self.is_crash_looping or real_time.monotonic() - self._progressed_s > max(
+            self.options.patience_s, 2.5 * pause_s
+        )
 
     def unread(self, topics: Sequence[str]) -> list[PartitionOffset] | None:
         """Return the partitions of `topics` that the application has neither committed nor skipped to the end.

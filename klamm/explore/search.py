@@ -64,7 +64,9 @@ def _confirmed(options: Options, baseline: Baseline, fault: faults.Fault, cancel
     first = _once(options, baseline, fault, cancelled)
     if first.verdict not in FINDINGS or (second := _once(options, baseline, fault, cancelled)).verdict == first.verdict:
         return first
-    return first._replace(verdict=UNCONFIRMED, effect=f"The first run's verdict was {first.verdict}, and the second's {second.verdict}.")
+    return first._replace(
+        verdict=UNCONFIRMED, effect=f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
+    )
 
 
 def _once(options: Options, baseline: Baseline, fault: faults.Fault, cancelled: threading.Event) -> Outcome:

@@ -1,4 +1,4 @@
-"""The result of an exploration as plain data. It is the content of `--json`, and the source of the text and the page."""
+"""The result of an exploration as plain data. It is the content of `--json`, and the source of text and page."""
 
 from __future__ import annotations
 
@@ -29,17 +29,23 @@ def parse_accepted(text: str) -> Accepted:
     for number, line in enumerate(text.splitlines(), 1):
         if words := line.partition("#")[0].split():
             if len(words) != 2 or words[0].lower() not in FINDINGS:
-                raise ValueError(f"line {number} must have a verdict ({', '.join(FINDINGS)}) and a fault, as in 'stuck garbage:orders'")
+                raise ValueError(
+                    f"line {number} needs a verdict ({', '.join(FINDINGS)}) and a fault: 'stuck garbage:orders'"
+                )
             accepted.add((words[0].lower(), words[1]))
     return accepted
 
 
-def summarize(exploration: Exploration, accepted: Accepted, replay_of: Callable[[str], str], *, is_exactly_once: bool) -> dict[str, Any]:
+def summarize(
+    exploration: Exploration, accepted: Accepted, replay_of: Callable[[str], str], *, is_exactly_once: bool
+) -> dict[str, Any]:
     """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
     baseline, outcomes = exploration
     failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
     findings = []
-    for outcome in sorted((each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)):
+    for outcome in sorted(
+        (each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)
+    ):
         is_accepted = (outcome.verdict, outcome.fault) in accepted
         timeline = [{"seconds": seconds, "text": text} for seconds, text in outcome.timeline]
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}

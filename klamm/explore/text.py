@@ -11,7 +11,7 @@ from klamm.explore.findings import record_text
 from klamm.explore.verdicts import FINDINGS, PASSED
 
 _WIDTH: Final = 100
-_RECORDS_SHOWN, _OUTPUT_SHOWN = 3, 3
+_RECORDS_SHOWN, _OUTPUT_SHOWN = 3, 1
 
 
 def report(summary: Mapping[str, Any], *, has_timelines: bool) -> str:
@@ -26,7 +26,9 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool) -> str:
     brief += [each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)]
     if brief:
         lines += ["", "Notes (--replay FAULT explains one):"]
-        lines += [f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief]
+        lines += [
+            f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief
+        ]
     return "".join(f"{_printable(line)}\n" for line in [*lines, "", totals(summary)])
 
 
@@ -38,7 +40,9 @@ def headline(summary: Mapping[str, Any]) -> str:
 def totals(summary: Mapping[str, Any]) -> str:
     counts = Counter(each["verdict"] for each in summary["runs"])
     names = sorted(counts, key=lambda name: FINDINGS.index(name) if name in FINDINGS else len(FINDINGS))
-    return f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names)}"
+    return (
+        f"{counts.total()} fault{'s' * (counts.total() != 1)}: {', '.join(f'{counts[name]} {name}' for name in names)}"
+    )
 
 
 def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:

@@ -80,7 +80,9 @@ class Judge:
 
     def _by_check(self) -> Verdict | None:
         """Return the verdict of a `--check` command that fails. It can print `duplicated` as its first word."""
-        if (line := self._run.options.check) is None or not (check := self._run.launcher.run_shell("--check", line)).error:
+        if (line := self._run.options.check) is None or not (
+            check := self._run.launcher.run_shell("--check", line)
+        ).error:
             return None
         is_duplicate = check.output.lower().lstrip().startswith(DUPLICATED)
         name = READ_ABORTED if self._fault.kind == "aborted-record" else DUPLICATED if is_duplicate else LOST

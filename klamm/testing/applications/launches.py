@@ -207,9 +207,16 @@ class CommandLaunch(Launch):
     hint = "it has not exited after SIGTERM, and was killed"
 
     def __init__(
-        self, command: Sequence[str], environment: Mapping[str, str], directory: str | None, on_end: OnEnd
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        directory: str | None,
+        on_end: OnEnd,
+        *,
+        copies_output: bool = True,
     ) -> None:
         super().__init__(on_end)
+        self._copies_output = copies_output
         self.processes = ProcessTree(command, environment, directory)
         self._chunks = deque[str](maxlen=_OUTPUT_CHUNKS)
         self._copying = threading.Thread(target=self._copy_output, name="klamm-application", daemon=True)
@@ -232,7 +239,7 @@ class CommandLaunch(Launch):
         self.processes.kill()
 
     def _copy_output(self) -> None:
-        decoder, room = codecs.getincrementaldecoder("utf-8")("replace"), _COPIED_MAX
+        decoder, room = codecs.getincrementaldecoder("utf-8")("replace"), _COPIED_MAX * self._copies_output
         with self.processes.output as pipe:
             while data := pipe.read1(_CHUNK_BYTES):  # type: ignore[attr-defined]
                 self._chunks.append(text := decoder.decode(data))
