@@ -1,0 +1,27 @@
+"""`klamm explore` finds the planted bugs, and gives no alarm for the corrected applications."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from compat.features.explore.__main__ import main
+from compat.features.explore.corpus import APPLICATIONS, APPS
+from compat.features.explore.exploration import TIMEOUT_S
+
+
+@pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
+def test_each_bug_is_marked_in_the_source_and_has_its_own_findings(application):
+    marked = re.findall(r"Bug: ([\w-]+)", (APPS / application.source).read_text("utf-8"))
+    assert sorted(marked) == sorted(bug.name for bug in application.bugs)
+    findings = [(verdict, kind) for bug in application.bugs for verdict in bug.verdicts for kind in bug.fault_kinds]
+    assert len(findings) == len(set(findings)), "one finding would count for two bugs"
+
+
+@pytest.mark.soak
+@pytest.mark.needs(*{program for application in APPLICATIONS for program in application.needs})
+@pytest.mark.timeout(TIMEOUT_S * len(APPLICATIONS))
+@pytest.mark.parametrize("subcommand", ["bugs", "corrected"])
+def test_the_goal_is_met(subcommand):
+    assert main([subcommand]) == 0, "see the captured output"
