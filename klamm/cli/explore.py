@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
         options, accepted = _options(args), _accepted(args.accept)
         interrupt_on_stop()
         with _progress_bar() as on_progress:
-            exploration = explore(options, args.replay or (), on_progress)
+            baseline, outcomes = explore(options, args.replay or (), on_progress)
         summary = summarize(
             exploration, accepted, lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once
         )
@@ -97,9 +97,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _options(args: argparse.Namespace) -> Options:
     """Check the arguments before the first run. Raises ValueError or OSError."""
-    from klamm.cli.start import parse_overrides
     from klamm.control.seed import Seed
     from klamm.launch.seed_file import read_seed
+    from klamm.server.config.broker_config import parse_overrides
 
     if args.jobs is not None and args.jobs < 1:
         raise ValueError(f"--jobs must be at least 1, not {args.jobs}")

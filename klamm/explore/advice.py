@@ -90,11 +90,7 @@ def advice_for(kind: str, verdict: str, behaviour: Behaviour) -> str:
     """Return what usually fixes this verdict after a fault of this kind."""
     if (chosen := _with_details(kind, verdict, behaviour)) is not None:
         general, details = chosen
-        return (
-            f"{general} With {behaviour.client}: {details[behaviour.client]}"
-            if behaviour.client in details
-            else general
-        )
+        return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
     if verdict == DUPLICATED:
         return _AT_LEAST_ONCE
     return _BY_KIND.get(kind, "This is fine if something restarts the application." if verdict == CRASHED else _RECOVER)

@@ -15,17 +15,17 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
-    from klamm.explore.options import Options
     from klamm.explore.run import Run
     from klamm.testing import Fault as Rule
 
 _TOPICS_MAX: Final = 3
-_REFUSAL: Final = "INVALID_RECORD"
+REFUSAL: Final = "INVALID_RECORD"
 """An error that no client retries by itself."""
 _STALL_S, _STALL_MAX_S = 1.5, 10.0
 """How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
 _STOPPING_S: Final = 1.0
-_GARBAGE: Final = b"\xff\xfe{not what the application expects"
+GARBAGE: Final = b"\xff\xfe{not what the application expects"
+ODD_KEY: Final = "klamm-explore"
 _GAP: Final = 10
 
 
@@ -46,17 +46,22 @@ class Fault(NamedTuple):
         return f"{self.kind}:{self.topic}" if self.topic else self.kind
 
 
-def plan(behaviour: Behaviour, options: Options, *, holds_back: bool) -> list[Fault]:
+def plan(behaviour: Behaviour, engine: str, *, holds_back: bool) -> list[Fault]:
     """Return the faults that can apply to an application with this behaviour."""
     outputs = [topic for topic in behaviour.written if topic not in behaviour.internal]
     faults = [fault for topic in outputs[:_TOPICS_MAX] for fault in _at_a_write(behaviour, topic)]
-    faults += _at_a_commit(behaviour, options)
+    faults += _at_a_commit(behaviour, engine)
     if behaviour.is_member and holds_back:
         description = "started a second instance, waited until it had joined the group, and then stopped it again"
         faults.append(Fault("second-member", "", description, _second_member))
     return faults + [
-        fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in _in_the_input(behaviour, options, topic)
+        fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in _in_the_input(behaviour, engine, topic)
     ]
+
+
+def stall_s(behaviour: Behaviour) -> float:
+    """Return how long a held write waits for the application to commit its input too early."""
+    return min(behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S) if behaviour.committed else 0
 
 
 def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
@@ -64,8 +69,8 @@ def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
     yield Fault(
         "refused-write",
         topic,
-        f"refused {first} with {_REFUSAL}",
-        partial(_inject, "error", write | {"error": _REFUSAL}),
+        f"refused {first} with {REFUSAL}",
+        partial(_inject, "error", write | {"error": REFUSAL}),
     )
     yield Fault(
         "lost-response",
@@ -74,9 +79,8 @@ def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
         partial(_inject, "lose_response", write),
     )
     if behaviour.inputs:  # without an input, a restarted application has nothing from which to repeat its work
-        stall_s = min(behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S) if behaviour.committed else 0
         description = f"held back {first}, and killed the application before that write was stored"
-        yield Fault("kill-before-write", topic, description, partial(_kill, write, "request", stall_s))
+        yield Fault("kill-before-write", topic, description, partial(_kill, write, "request", stall_s(behaviour)))
         description = f"stored {first}, and killed the application before the response"
         yield Fault("kill-after-write", topic, description, partial(_kill, write, "response", 0))
         yield Fault("graceful-stop", topic, f"sent SIGTERM to the application during {first}", partial(_stop, write))
@@ -85,7 +89,7 @@ def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
         yield Fault("rebalance-at-write", topic, description, partial(_expel, write))
 
 
-def _at_a_commit(behaviour: Behaviour, options: Options) -> Iterator[Fault]:
+def _at_a_commit(behaviour: Behaviour, engine: str) -> Iterator[Fault]:
     if behaviour.committed or behaviour.is_transactional:
         commit = {"api": "EndTxn" if behaviour.commits_in_transaction or not behaviour.committed else "OffsetCommit"}
         if behaviour.inputs:
@@ -100,14 +104,14 @@ def _at_a_commit(behaviour: Behaviour, options: Options) -> Iterator[Fault]:
     if behaviour.is_member and behaviour.committed:
         description = "removed the application from its group just before its first commit, so that the commit failed"
         yield Fault("rebalance-at-commit", "", description, partial(_expel, {"api": "*OffsetCommit"}))
-    if behaviour.is_transactional and options.engine == "klamm":
+    if behaviour.is_transactional and engine == "klamm":
         description = "made the first transaction time out just before its commit"
         yield Fault(
             "transaction-timeout", "", description, partial(_inject, "run", {"api": "EndTxn", "control": "advance 16m"})
         )
 
 
-def _in_the_input(behaviour: Behaviour, options: Options, topic: str) -> Iterator[Fault]:
+def _in_the_input(behaviour: Behaviour, engine: str, topic: str) -> Iterator[Fault]:
     if topic in behaviour.committed and len(behaviour.groups) == 1:
         description = (
             f"deleted the record at the group's committed offset in {topic}, as retention does during a long outage"
@@ -119,12 +123,12 @@ def _in_the_input(behaviour: Behaviour, options: Options, topic: str) -> Iterato
         "garbage",
         topic,
         f"wrote a record to {topic} whose value cannot be parsed",
-        partial(odd, {"value": _GARBAGE}),
+        partial(odd, {"value": GARBAGE}),
         1,
     )
     description = f"wrote a copy of the first record to {topic}, in a transaction that it aborted"
     yield Fault("aborted-record", topic, description, partial(odd, {"transaction": "aborted"}), 1)
-    has_gaps = options.engine == "klamm"
+    has_gaps = engine == "klamm"
     description = f"wrote {topic} in transactions{' and with gaps' * has_gaps}, so that some offsets have no record"
     yield Fault("markers-and-gaps", topic, description, partial(_markers_and_gaps, topic, _GAP * has_gaps))
 
@@ -146,12 +150,12 @@ def _inject(action: str, keys: dict[str, Any], run: Run) -> bool:
     return _begin_with(run, action, keys) is not None
 
 
-def _kill(request: dict[str, Any], side: str, stall_s: float, run: Run) -> bool:
+def _kill(request: dict[str, Any], side: str, commit_s: float, run: Run) -> bool:
     """Kill the application at a request. The rule stays, because clearing it would apply a held request."""
     if _begin_with(run, "hold", request | {"side": side}) is None:
         return False
-    if stall_s:
-        run.until(lambda: any(row["offset"] for row in run.positions), stall_s)
+    if commit_s:
+        run.until(lambda: any(row["offset"] for row in run.positions), commit_s)
     run.kill()
     run.start()
     return True
@@ -223,7 +227,7 @@ def _odd_record(topic: str, arguments: dict[str, Any], run: Run) -> bool:
     run.begin()
     if "value" in arguments:
         partition = run.cluster.records(topic)[0].partition
-        run.cluster.produce(topic, key="klamm-explore", partition=partition, **arguments)
+        run.cluster.produce(topic, key=ODD_KEY, partition=partition, **arguments)
     else:
         run.cluster.produce(topic, records=[copied], **arguments)
     return True

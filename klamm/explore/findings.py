@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.names import partition_names
@@ -11,15 +11,14 @@ from klamm.explore import verdicts
 from klamm.explore.advice import advice_for
 from klamm.explore.behaviour import COMMITS
 from klamm.schemas.record_json import as_shown
-from klamm.system.processes import status_text
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.results import LoggedRequest
+    from klamm.control.results import LoggedRequest, PartitionOffset
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.faults import Fault
-    from klamm.explore.run import Run
     from klamm.schemas.record_json import DecodedRecord
+    from klamm.testing import Cluster
 
 _RECORDS_MAX: Final = 100
 _TIMELINE_MAX: Final = 300
@@ -45,29 +44,48 @@ class Outcome(NamedTuple):
     timeline: list[tuple[float, str]]
 
 
-def outcome_of(run: Run, fault: Fault, verdict: verdicts.Verdict, behaviour: Behaviour) -> Outcome:
+class Evidence(NamedTuple):
+    """What a run has left. `exits` says with what the application has exited each time, such as "status 1"."""
+
+    cluster: Cluster
+    exits: list[str]
+    output: list[str]
+    positions: list[PartitionOffset]
+    is_crash_looping: bool
+
+
+def confirmed(run: Callable[[], Outcome]) -> Outcome:
+    """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
+    if (first := run()).verdict not in verdicts.FINDINGS or (second := run()).verdict == first.verdict:
+        return first
+    effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
+    return first._replace(verdict=verdicts.UNCONFIRMED, effect=effect)
+
+
+def outcome_of(evidence: Evidence, fault: Fault, verdict: verdicts.Verdict, behaviour: Behaviour) -> Outcome:
     missing, repeated, unknown = verdict.difference
     affected = {verdicts.DUPLICATED: repeated, verdicts.READ_ABORTED: repeated + unknown}.get(verdict.name, missing)
-    last = run.crashes[-1] if run.crashes else run.application if verdict.name == verdicts.STUCK else None
     return Outcome(
         fault=fault.name,
         verdict=verdict.name,
         action=f"klamm {fault.description}.",
-        effect=_effect(run, verdict, affected, behaviour),
+        effect=_effect(evidence, verdict, affected, behaviour),
         advice=advice_for(fault.kind, verdict.name, behaviour) if verdict.name in verdicts.FINDINGS else "",
         records=[_shown(record) for record in affected[:_RECORDS_MAX]],
-        output=verdict.check_output or ([] if last is None else last.last_lines()),
-        timeline=_timeline(run),
+        output=verdict.check_output or evidence.output,
+        timeline=_timeline(evidence.cluster),
     )
 
 
-def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord], behaviour: Behaviour) -> str:
+def _effect(
+    evidence: Evidence, verdict: verdicts.Verdict, records: Sequence[DecodedRecord], behaviour: Behaviour
+) -> str:
     topics = ", ".join(sorted({record.topic for record in records}))
     counted = f"{len(records)} record{'s' * (len(records) != 1)}"
     exits = ""
-    if run.crashes:
-        times = "" if len(run.crashes) == 1 else f" {len(run.crashes)} times"
-        exits = f"The application exited{times} with {status_text(run.crashes[-1].result)}, and klamm restarted it. "
+    if evidence.exits:
+        times = "" if len(evidence.exits) == 1 else f" {len(evidence.exits)} times"
+        exits = f"The application exited{times} with {evidence.exits[-1]}, and klamm restarted it. "
     if verdict.check_output or (
         verdict.name in (verdicts.LOST, verdicts.DUPLICATED, verdicts.READ_ABORTED) and not records
     ):
@@ -77,9 +95,11 @@ def _effect(run: Run, verdict: verdicts.Verdict, records: Sequence[DecodedRecord
             passed = "has moved past its input" if behaviour.inputs else "went on"
             return f"{exits}The application {passed}, but never wrote {counted} to {topics}."
         case verdicts.STUCK:
-            behind = partition_names((row["topic"], row["partition"]) for row in run.positions if row["lag"])
+            behind = partition_names((row["topic"], row["partition"]) for row in evidence.positions if row["lag"])
             state = (
-                "It never got past that point" if run.is_crash_looping else "The application stopped making progress"
+                "It never got past that point"
+                if evidence.is_crash_looping
+                else "The application stopped making progress"
             )
             unwritten = f", and did not write {counted} to {topics}" if records else ""
             return f"{exits}{state}{behind and ' in '}{behind}{unwritten}."
@@ -106,13 +126,13 @@ def record_text(record: dict[str, Any]) -> str:
     return f"{record['topic']}: {'' if record['key'] is None else f'{key} -> '}{value}"
 
 
-def _timeline(run: Run) -> list[tuple[float, str]]:
+def _timeline(cluster: Cluster) -> list[tuple[float, str]]:
     rows: list[tuple[float, str]] = [
         (row["time"], row["text"].partition(" records=[")[0])
-        for row in run.cluster.report(timeout=0)["timeline"]
+        for row in cluster.report(timeout=0)["timeline"]
         if not row["text"].startswith(_OWN_CONTROLS) and not (row["kind"] == "control" and " failed: " in row["text"])
     ]
-    rows += [(each["time"], _request_text(each)) for each in run.cluster.requests(f"Produce|{COMMITS}|EndTxn")]
+    rows += [(each["time"], _request_text(each)) for each in cluster.requests(f"Produce|{COMMITS}|EndTxn")]
     rows.sort(key=lambda row: int(row[0]))
     return [(round((time_ms - rows[0][0]) / 1000, 3), text) for time_ms, text in rows[:_TIMELINE_MAX]]
 

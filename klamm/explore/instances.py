@@ -39,7 +39,7 @@ class Launcher:
 
     def _launch(self, words: Sequence[str], variables: Mapping[str, str]) -> CommandLaunch:
         try:
-            launch = CommandLaunch(words, self._environment | variables, None, lambda _: None, copies_output=False)
+            launch = CommandLaunch(words, {**self._environment, **variables}, None, lambda _: None, copies_output=False)
         except OSError as error:
             raise ExploreError(f"cannot run {words[0]}: {error.strerror or error}") from None
         self._launches.append(launch)

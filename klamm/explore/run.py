@@ -6,7 +6,7 @@ import contextlib
 import math
 import tempfile
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.testing.applications.launches import CommandLaunch
 
 _POLL_S: Final = 0.1
-_CRASHES_MAX: Final = 3
+CRASHES_MAX: Final = 3
 """An application that exits this often without making progress is in a crash loop."""
 _HELD_BACK_SHARE: Final = 3
 """One in this many input records is held back until after the fault."""
@@ -65,6 +65,29 @@ def _without_records(seed: Seed) -> dict[str, Any]:
         for subject, body in seed.schemas
     ]
     return {"topics": topics, "schemas": schemas}
+
+
+def clean_up_after(cluster: Cluster, groups: Iterable[str]) -> None:
+    """End the sessions and transactions of a dead application, instead of waiting for their timeouts."""
+    _expel(cluster, groups)
+    ids = {each["request"].get("transactional_id") for each in cluster.requests("InitProducerId")}
+    for transactional_id in sorted(filter(None, ids)):
+        with contextlib.suppress(ControlError):  # it has no open transaction
+            cluster.end_transaction(transactional_id, commit=False)
+
+
+def _expel(cluster: Cluster, groups: Iterable[str]) -> None:
+    for group in sorted(groups):
+        with contextlib.suppress(ControlError):  # the group has no members
+            cluster.expel(group)
+
+
+def positions_of(cluster: Cluster, groups: Iterable[str]) -> list[PartitionOffset]:
+    rows = []
+    for group in sorted(groups):
+        with contextlib.suppress(ControlError):  # the group does not exist yet
+            rows += cluster.offsets(group)["partitions"]
+    return rows
 
 
 class Run:
@@ -186,17 +209,11 @@ class Run:
 
     def expel(self) -> None:
         self._find_groups()
-        for group in sorted(self.groups):
-            with contextlib.suppress(ControlError):  # the group has no members
-                self.cluster.expel(group)
+        _expel(self.cluster, self.groups)
 
     def _clean_up(self) -> None:
-        """End the sessions and transactions of a dead process, instead of waiting for their timeouts."""
-        self.expel()
-        ids = {each["request"].get("transactional_id") for each in self.cluster.requests("InitProducerId")}
-        for transactional_id in sorted(filter(None, ids)):
-            with contextlib.suppress(ControlError):  # it has no open transaction
-                self.cluster.end_transaction(transactional_id, commit=False)
+        self._find_groups()
+        clean_up_after(self.cluster, self.groups)
 
     @property
     def has_finished(self) -> bool:
@@ -212,7 +229,7 @@ class Run:
 
     @property
     def is_crash_looping(self) -> bool:
-        return len(self.crashes) - self._crashes_at_progress >= _CRASHES_MAX
+        return len(self.crashes) - self._crashes_at_progress >= CRASHES_MAX
 
     def _restart_if_exited(self) -> None:
         launch = self.application
@@ -258,7 +275,7 @@ class Run:
         if not self.has_fetched or not self.groups:
             self._find_groups()
         # The positions come first: an application writes before it commits, so this output is at least as new.
-        self.positions = [row for group in sorted(self.groups) for row in self._positions_of(group)]
+        self.positions = positions_of(cluster, self.groups)
         ignored = {*self.options.seed.records, *(self.behaviour.internal if self.behaviour else ())}
         ignored -= {*self.behaviour.written} - {*self.behaviour.internal} if self.behaviour else set()
         self.output = {topic: self._records_of(topic) for topic in cluster.topics() if topic not in ignored}
@@ -272,11 +289,6 @@ class Run:
         self.groups |= {
             name for each in self.cluster.requests(GROUP_APIS, since=self._started_ms) for name in each["groups"]
         }
-
-    def _positions_of(self, group: str) -> list[PartitionOffset]:
-        with contextlib.suppress(ControlError):  # the group does not exist yet
-            return self.cluster.offsets(group)["partitions"]
-        return []
 
     def _records_of(self, topic: str) -> Sequence[Any]:
         with contextlib.suppress(ControlError):  # the application has deleted the topic

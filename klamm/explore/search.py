@@ -5,17 +5,16 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from typing import Final
+from functools import partial
 
 from klamm.explore import faults
 from klamm.explore.baseline import Baseline, learn
-from klamm.explore.findings import Outcome, outcome_of
+from klamm.explore.findings import Evidence, Outcome, confirmed, outcome_of
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.run import new_run
-from klamm.explore.verdicts import FINDINGS, Judge
+from klamm.explore.verdicts import STUCK, Judge
+from klamm.system.processes import status_text
 from klamm.tuples import NamedTuple
-
-UNCONFIRMED: Final = "unconfirmed"
 
 
 class Exploration(NamedTuple):
@@ -34,13 +33,13 @@ def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int,
     pool = ThreadPoolExecutor(1)  # so that Ctrl-C interrupts only the waiting, and each run can clean up
     try:
         baseline = pool.submit(learn, options, cancelled).result()
-        planned = faults.plan(baseline.behaviour, options, holds_back=baseline.holds_back)
+        planned = faults.plan(baseline.behaviour, options.engine, holds_back=baseline.holds_back)
         if replay:
             planned = [_named(planned, name) for name in replay]
         pool.shutdown()
         pool = ThreadPoolExecutor(baseline.jobs)
-        attempt = _once if replay else _confirmed
-        pending = [pool.submit(attempt, options, baseline, fault, cancelled) for fault in planned]
+        runs = [partial(_once, options, baseline, fault, cancelled) for fault in planned]
+        pending = [pool.submit(each if replay else partial(confirmed, each)) for each in runs]
         on_progress(0, len(pending))
         for count, done in enumerate(as_completed(pending), 1):
             done.result()
@@ -59,17 +58,11 @@ def _named(planned: Sequence[faults.Fault], name: str) -> faults.Fault:
     raise ExploreError(f"--replay: there is no fault {name} for this application; its faults are {names}")
 
 
-def _confirmed(options: Options, baseline: Baseline, fault: faults.Fault, cancelled: threading.Event) -> Outcome:
-    """Run a fault, and repeat a finding. A verdict that does not come again is not reported as a finding."""
-    first = _once(options, baseline, fault, cancelled)
-    if first.verdict not in FINDINGS or (second := _once(options, baseline, fault, cancelled)).verdict == first.verdict:
-        return first
-    return first._replace(
-        verdict=UNCONFIRMED, effect=f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
-    )
-
-
 def _once(options: Options, baseline: Baseline, fault: faults.Fault, cancelled: threading.Event) -> Outcome:
     with new_run(options, baseline.behaviour, cancelled, holds_back=baseline.holds_back) as run:
         judge = Judge(run, baseline.behaviour, baseline.expectation, fault)
-        return outcome_of(run, fault, judge.verdict(has_struck=fault.strike(run)), baseline.behaviour)
+        verdict = judge.verdict(has_struck=fault.strike(run))
+        last = run.crashes[-1] if run.crashes else run.application if verdict.name == STUCK else None
+        exits = [status_text(each.result) for each in run.crashes]
+        evidence = Evidence(run.cluster, exits, last.last_lines() if last else [], run.positions, run.is_crash_looping)
+        return outcome_of(evidence, fault, verdict, baseline.behaviour)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
 from klamm.explore.verdicts import DUPLICATED, FINDINGS, LOST, READ_ABORTED, STUCK
 
 if TYPE_CHECKING:
-    from klamm.explore.search import Exploration
+    from klamm.explore.behaviour import Behaviour
+    from klamm.explore.findings import Outcome
+    from klamm.explore.outputs import Expectation
 
 Accepted = Collection[tuple[str, str]]
 """Known findings, as (verdict, fault) pairs."""
@@ -37,10 +39,16 @@ def parse_accepted(text: str) -> Accepted:
 
 
 def summarize(
-    exploration: Exploration, accepted: Accepted, replay_of: Callable[[str], str], *, is_exactly_once: bool
+    behaviour: Behaviour,
+    expectation: Expectation,
+    notes: list[str],
+    outcomes: Sequence[Outcome],
+    accepted: Accepted,
+    replay_of: Callable[[str], str],
+    *,
+    is_exactly_once: bool,
 ) -> dict[str, Any]:
     """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
-    baseline, outcomes = exploration
     failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
     findings = []
     for outcome in sorted(
@@ -50,12 +58,11 @@ def summarize(
         timeline = [{"seconds": seconds, "text": text} for seconds, text in outcome.timeline]
         flags = {"is_accepted": is_accepted, "is_failure": outcome.verdict in failing and not is_accepted}
         findings.append(outcome._asdict() | flags | {"replay": replay_of(outcome.fault), "timeline": timeline})
-    behaviour = baseline.behaviour
     return {
         "inputs": behaviour.inputs,
-        "outputs": baseline.expectation.topics,
+        "outputs": expectation.topics,
         "client": behaviour.client,
-        "notes": baseline.notes,
+        "notes": notes,
         "findings": findings,
         "runs": [{"fault": each.fault, "verdict": each.verdict, "effect": each.effect} for each in outcomes],
     }

@@ -14,7 +14,7 @@ _WIDTH: Final = 100
 _RECORDS_SHOWN, _OUTPUT_SHOWN = 3, 1
 
 
-def report(summary: Mapping[str, Any], *, has_timelines: bool) -> str:
+def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--replay") -> str:
     """Explain the failures in full, and list the other findings in one line each, unless `has_timelines` is set."""
     lines = [headline(summary), *(line for note in summary["notes"] for line in _wrapped(note, ""))]
     explained = [each for each in summary["findings"] if each["is_failure"] or has_timelines]
@@ -25,7 +25,7 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool) -> str:
     brief = [each for each in summary["findings"] if each not in explained]
     brief += [each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)]
     if brief:
-        lines += ["", "Notes (--replay FAULT explains one):"]
+        lines += ["", f"Notes ({option} FAULT explains one):"]
         lines += [
             f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief
         ]

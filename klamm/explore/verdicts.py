@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 LOST, STUCK, CRASHED, DUPLICATED, READ_ABORTED = "lost", "stuck", "crashed", "duplicated", "read_aborted"
 FINDINGS: Final = (LOST, STUCK, READ_ABORTED, DUPLICATED, CRASHED)
 """The verdicts that are reported, worst first."""
-PASSED, UNKNOWN, NOT_REACHED = "passed", "unknown", "not_reached"
+PASSED, UNKNOWN, UNCONFIRMED, NOT_REACHED = "passed", "unknown", "unconfirmed", "not_reached"
 
 
 class Verdict(NamedTuple):
@@ -45,9 +45,8 @@ class Judge:
             return Verdict(NOT_REACHED, self._difference())
         run.write_later()
         if not run.until(self._is_at_rest) and not run.has_finished:
-            if self._shortage() or (self._behaviour.committed and not self._expectation.topics):
-                return Verdict(STUCK, self._difference())
-            if run.is_crash_looping:  # the fault's record has no output, but it blocks whatever comes next
+            only_lag_tells = self._behaviour.committed and (run.options.check or not self._expectation.topics)
+            if run.is_crash_looping or self._shortage() or only_lag_tells:
                 return Verdict(STUCK, self._difference())
         has_finished = run.has_finished
         run.stop()
@@ -57,15 +56,15 @@ class Judge:
             run.until(lambda: self._is_at_rest() and run.quiet_s >= self._quiet_s)
             run.stop()
             run.look()
-        return self._by_check() or Verdict(self._by_output(), self._difference())
+        difference = self._difference()
+        name = by_output(difference, self._expectation, self._fault, has_crashed=bool(run.crashes))
+        return self._by_check() or Verdict(name, difference)
 
     def _difference(self) -> Difference:
         return self._expectation.compare(self._run.output)
 
     def _shortage(self) -> int:
-        """Count the missing records that no unknown record can stand for."""
-        missing, _, unknown = self._difference()
-        return max(len(missing) - max(len(unknown) - self._fault.odd_records, 0), 0)
+        return shortage(self._difference(), self._fault)
 
     def _is_at_rest(self) -> bool:
         run, behaviour = self._run, self._behaviour
@@ -88,15 +87,22 @@ class Judge:
         name = READ_ABORTED if self._fault.kind == "aborted-record" else DUPLICATED if is_duplicate else LOST
         return Verdict(name, self._difference(), check.last_lines())
 
-    def _by_output(self) -> str:
-        missing, repeated, unknown = self._difference()
-        is_diverted = any(record.topic not in self._expectation.topics for record in unknown)
-        if self._shortage():  # one dead letter may stand for several outputs
-            return UNKNOWN if is_diverted and not self._fault.odd_records else LOST
-        if self._fault.kind == "aborted-record" and (repeated or unknown):
-            return READ_ABORTED
-        if repeated and not self._fault.odd_records:
-            return DUPLICATED
-        if self._run.crashes:
-            return CRASHED
-        return UNKNOWN if missing and not is_diverted else PASSED
+
+def shortage(difference: Difference, fault: Fault) -> int:
+    """Count the missing records that no unknown record can stand for."""
+    return max(len(difference.missing) - max(len(difference.unknown) - fault.odd_records, 0), 0)
+
+
+def by_output(difference: Difference, expectation: Expectation, fault: Fault, *, has_crashed: bool) -> str:
+    """Return the verdict of a run in which the application has passed all its input."""
+    missing, repeated, unknown = difference
+    is_diverted = any(record.topic not in expectation.topics for record in unknown)
+    if shortage(difference, fault):  # one dead letter may stand for several outputs
+        return UNKNOWN if is_diverted and not fault.odd_records else LOST
+    if fault.kind == "aborted-record" and (repeated or unknown):
+        return READ_ABORTED
+    if repeated and not fault.odd_records:
+        return DUPLICATED
+    if has_crashed:
+        return CRASHED
+    return UNKNOWN if missing and not is_diverted else PASSED
