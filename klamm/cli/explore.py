@@ -78,8 +78,9 @@ def run(args: argparse.Namespace) -> int:
         with _progress_bar() as on_progress:
             baseline, outcomes = explore(options, args.replay or (), on_progress)
         summary = summarize(
-            exploration, accepted, lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once
-        )
+            baseline.behaviour, baseline.expectation, baseline.notes, outcomes, accepted,
+            lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once,
+        )  # fmt: skip
         sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         if args.json:
             args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
