@@ -10,14 +10,11 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from klamm.cli.connecting import plain, report
 from klamm.explore.options import ExploreError, Options
 from klamm.system.durations import DURATIONS, parse_duration_ms
-
-if TYPE_CHECKING:
-    from klamm.explore.summary import Accepted
 
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
@@ -68,12 +65,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from klamm.explore import html, text
     from klamm.explore.search import explore
-    from klamm.explore.summary import summarize
+    from klamm.explore.summary import read_accepted, summarize
     from klamm.system.processes import interrupt_on_stop
     from klamm.testing import ClusterError
 
     try:
-        options, accepted = _options(args), _accepted(args.accept)
+        options, accepted = _options(args), read_accepted("--accept", args.accept)
         interrupt_on_stop()
         with _progress_bar() as on_progress:
             baseline, outcomes = explore(options, args.replay or (), on_progress)
@@ -123,16 +120,6 @@ def _options(args: argparse.Namespace) -> Options:
         args.registry or args.registry == 0 or bool(seed.schemas), parse_overrides(args.override),
         args.engine or "klamm", **times_s,
     )  # fmt: skip
-
-
-def _accepted(path: Path | None) -> Accepted:
-    from klamm.explore.summary import parse_accepted
-    from klamm.system.text_files import decode_text
-
-    try:
-        return () if path is None else parse_accepted(decode_text(path.read_bytes()))
-    except ValueError as error:
-        raise ValueError(f"--accept {path}: {error}") from None
 
 
 def _replay(args: argparse.Namespace, fault: str) -> str:

@@ -114,7 +114,10 @@ def _clean_run(
             run.write_later()
         _wait(run, lambda: _is_at_rest(run, earlier))
         is_batch = run.has_finished
-        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)
+        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)._replace(
+            resting_lag=int(any(row["lag"] for row in run.positions if row["offset"] is not None)),
+            last_partitions=run.last_partitions,
+        )
         run.stop()
         run.look()
         has_skipped = behaviour.starts_at_latest and earlier is None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -40,6 +40,8 @@ class Behaviour(NamedTuple):
     - `commit_delay_s` is the time from its first write to its first commit.
     - `pause_s` is the longest time between two of its writes.
     - `is_batch` says whether it has exited by itself.
+    - `resting_lag` is 1 if it leaves the last record of a partition uncommitted, and otherwise 0.
+    - `last_partitions` has the partition of each input's last seed record.
     """
 
     inputs: list[str]
@@ -55,6 +57,8 @@ class Behaviour(NamedTuple):
     commit_delay_s: float
     pause_s: float
     client: str
+    resting_lag: int = 0
+    last_partitions: Mapping[str, int] = {}
 
 
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behaviour:
@@ -89,6 +93,13 @@ def first_fetch_offsets(fetches: Iterable[LoggedRequest]) -> dict[TopicPartition
             for row in topic["partitions"]:
                 offsets.setdefault((topic["topic"], row["partition"]), row["fetch_offset"])
     return offsets
+
+
+def delivered_topics(fetch: LoggedRequest) -> Iterator[str]:
+    """Yield the topics from which a fetch has returned records."""
+    for topic in (fetch["response"] or {}).get("responses", ()):
+        if any(row["records"] for row in topic["partitions"]):
+            yield from [topic["topic"]] if "topic" in topic else fetch["topics"]
 
 
 def _topics(requests: Iterable[LoggedRequest]) -> set[str]:

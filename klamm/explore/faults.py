@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
+from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -24,6 +25,10 @@ REFUSAL: Final = "INVALID_RECORD"
 _STALL_S, _STALL_MAX_S = 1.5, 10.0
 """How much longer than in the clean run a held write gives the application time to commit, and the longest wait."""
 _STOPPING_S: Final = 1.0
+_HEARTBEAT_S: Final = 4.0
+"""A little more than the interval at which common clients send heartbeats."""
+_HAND_OVER_S: Final = 0.2
+"""How long a client library gets to pass fetched records on to the application."""
 GARBAGE: Final = b"\xff\xfe{not what the application expects"
 ODD_KEY: Final = "klamm-explore"
 _GAP: Final = 10
@@ -52,7 +57,7 @@ def plan(behaviour: Behaviour, engine: str, *, holds_back: bool) -> list[Fault]:
     faults = [fault for topic in outputs[:_TOPICS_MAX] for fault in _at_a_write(behaviour, topic)]
     faults += _at_a_commit(behaviour, engine)
     if behaviour.is_member and holds_back:
-        description = "started a second instance, waited until it had joined the group, and then stopped it again"
+        description = "let a second instance join the group while records arrived, and then stopped that instance"
         faults.append(Fault("second-member", "", description, _second_member))
     return faults + [
         fault for topic in behaviour.inputs[:_TOPICS_MAX] for fault in _in_the_input(behaviour, engine, topic)
@@ -165,6 +170,7 @@ def _stop(request: dict[str, Any], run: Run) -> bool:
     if (rule := _begin_with(run, "hold", request | {"side": "request"})) is None or run.application is None:
         return False
     run.terminate()
+    run.write_later(share=0.5)  # input does not pause for a shutdown, and the last poll may return it
     run.application.ended.wait(_STOPPING_S)
     rule.clear()
     run.stop()
@@ -182,16 +188,22 @@ def _expel(request: dict[str, Any], run: Run) -> bool:
 
 
 def _second_member(run: Run) -> bool:
-    """Let a second instance take partitions, read half of the later records, and return the partitions."""
+    """Let a second instance take partitions while records arrive, and return them."""
     run.begin()
     if not run.until(lambda: run.has_fetched and _member_count(run)):
         return False
     count = _member_count(run)
     run.cluster.note("klamm starts a second instance")
+    joining = run.cluster.fault("hold", api="JoinGroup", side="request", optional=True)
     second = run.launcher.start(run.options.command, instance=2)
+    run.until(lambda: second.ended.is_set() or joining.hits or _member_count(run) > count, run.options.start_timeout_s)
+    if joining.hits:
+        _rebalance_after_a_fetch(run, joining)
+    else:  # the group does not use the classic protocol
+        joining.clear()
+        run.write_later(share=0.5)
     has_joined = run.until(lambda: second.ended.is_set() or _member_count(run) > count) and not second.ended.is_set()
     if has_joined:
-        run.write_later(share=0.5)
         run.until(lambda: run.quiet_s > _STOPPING_S)
         run.cluster.note("klamm sends SIGTERM to the second instance")
     instances.terminate(second)
@@ -200,6 +212,21 @@ def _second_member(run: Run) -> bool:
         run.expel()
     run.until(lambda: _member_count(run))
     return has_joined
+
+
+def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
+    """Release the held JoinGroup, so that the first instance hears of the rebalance just after it has got records.
+
+    A member hears of a rebalance in the response to a heartbeat, so that heartbeat is held too.
+    """
+    heartbeat = run.cluster.fault("hold", api="Heartbeat", side="request", optional=True)
+    run.until(lambda: heartbeat.hits, _HEARTBEAT_S)
+    joining.clear()
+    written_ms = real_time.time_ns() // 1_000_000
+    run.write_later(share=0.5)
+    run.until(lambda: run.has_received(written_ms), _STOPPING_S)
+    real_time.sleep(_HAND_OVER_S)
+    heartbeat.clear()
 
 
 def _member_count(run: Run) -> int:
@@ -222,14 +249,23 @@ def _out_of_range(group: str, topic: str, run: Run) -> bool:
 
 
 def _odd_record(topic: str, arguments: dict[str, Any], run: Run) -> bool:
-    """Write an odd record after the first part. It has the key of a real record only if it is a copy of one."""
-    copied = run.first[topic][0]
-    run.begin()
+    """Write an odd record just before the topic's last record, which so shows whether the application gets past it.
+
+    The odd record has the key of a real record only if it is a copy of one.
+    """
+    assert run.behaviour is not None
+    records = [*run.first[topic], *run.later[topic]]
+    run.first[topic], run.later[topic] = records[:-1], records[-1:]
+    if run.behaviour.starts_at_latest:
+        run.begin()
+    run.write_first()
     if "value" in arguments:
-        partition = run.cluster.records(topic)[0].partition
-        run.cluster.produce(topic, key=ODD_KEY, partition=partition, **arguments)
+        run.cluster.produce(topic, key=ODD_KEY, partition=run.behaviour.last_partitions[topic], **arguments)
     else:
-        run.cluster.produce(topic, records=[copied], **arguments)
+        run.cluster.produce(topic, records=records[:1], **arguments)
+    run.write_later()
+    if run.application is None:
+        run.start()
     return True
 
 

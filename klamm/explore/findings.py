@@ -111,6 +111,8 @@ def _effect(
             return f"{exits}It then finished its work."
         case verdicts.UNKNOWN:
             return f"{exits}The application wrote other records in place of {counted} in {topics}."
+        case verdicts.UNFINISHED:
+            return f"{exits}The test ended before the application had finished its work."
         case verdicts.NOT_REACHED:
             return "The run did not reach the point of this fault."
     return "The application finished its work."

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from klamm.control.seed import Seed
 from klamm.tuples import NamedTuple
+
+PATIENCE_S: Final = 15
 
 
 class ExploreError(RuntimeError):
@@ -26,4 +29,4 @@ class Options(NamedTuple):
     engine: str = "klamm"
     start_timeout_s: float = 30
     quiet_s: float = 1.5
-    patience_s: float = 15
+    patience_s: float = PATIENCE_S

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
-from klamm.explore.behaviour import FETCHES, GROUP_APIS, first_fetch_offsets
+from klamm.explore.behaviour import FETCHES, GROUP_APIS, delivered_topics, first_fetch_offsets
 from klamm.explore.options import ExploreError, Options
 from klamm.system import real_time
 from klamm.system.processes import status_text
@@ -117,6 +117,8 @@ class Run:
             self.first[topic], self.later[topic] = records[:count], records[count:]
         self.produce_arguments: dict[str, dict[str, Any]] = {}
         """Further arguments of `produce` for the seed's records, by topic."""
+        self.last_partitions: dict[str, int] = {}
+        """The partition of the seed record that was written last, by topic."""
         self.application: CommandLaunch | None = None
         self.crashes: list[CommandLaunch] = []
         """The application's processes that have exited by themselves."""
@@ -147,9 +149,10 @@ class Run:
         """Write the records of `part`, and remove them from it."""
         for topic in [topic for topic, records in part.items() if records]:
             try:
-                self.cluster.produce(topic, records=part.pop(topic), **self.produce_arguments.get(topic, {}))
+                written = self.cluster.produce(topic, records=part.pop(topic), **self.produce_arguments.get(topic, {}))
             except ControlError as error:
                 raise ExploreError(f"cannot write the seed: {error}") from None
+            self.last_partitions[topic] = written["records"][-1]["partition"]
             self._changed_s = self._progressed_s = real_time.monotonic()
 
     def begin(self) -> None:
@@ -163,6 +166,11 @@ class Run:
         else:
             self.write_first()
             self.start()
+
+    def has_received(self, since_ms: int) -> bool:
+        """Return whether a fetch has returned records to the application since this time."""
+        fetches = self.cluster.requests(FETCHES, since=self._started_ms)
+        return any((each["response_time"] or 0) >= since_ms and any(delivered_topics(each)) for each in fetches)
 
     def _reads_all_inputs(self) -> bool:
         assert self.behaviour is not None
@@ -318,7 +326,8 @@ class Run:
         rows = [row for row in self.positions if row["topic"] in topics]
         if {*topics} - {row["topic"] for row in rows}:
             return None
-        if rows := [row for row in rows if row["lag"]]:
+        allowed = self.behaviour.resting_lag if self.behaviour else 0
+        if rows := [row for row in rows if row["lag"] > (0 if row["offset"] is None else allowed)]:
             starts: Mapping[Any, int] = first_fetch_offsets(self.cluster.requests("Fetch", since=self._started_ms))
             rows = [row for row in rows if starts.get((row["topic"], row["partition"]), -1) < row["end"]]
         return rows

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from klamm.explore.verdicts import DUPLICATED, FINDINGS, LOST, READ_ABORTED, STUCK
+from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
@@ -17,11 +19,18 @@ Accepted = Collection[tuple[str, str]]
 """Known findings, as (verdict, fault) pairs."""
 
 
-def parse_accepted(text: str) -> Accepted:
-    """Parse the content of an `--accept` file: lines of a verdict and a fault, or an earlier `--json` file.
+def read_accepted(option: str, path: Path | None) -> Accepted:
+    """Read the file that `option` names: lines of a verdict and a fault, or an earlier `--json` file.
 
     Raises ValueError.
     """
+    try:
+        return () if path is None else _parse_accepted(decode_text(path.read_bytes()))
+    except (ValueError, OSError) as error:
+        raise ValueError(f"{option} {path}: {getattr(error, 'strerror', None) or error}") from None
+
+
+def _parse_accepted(text: str) -> Accepted:
     if text.lstrip().startswith("{"):
         try:
             return {(each["verdict"], each["fault"]) for each in json.loads(text)["findings"]}

@@ -20,6 +20,8 @@ LOST, STUCK, CRASHED, DUPLICATED, READ_ABORTED = "lost", "stuck", "crashed", "du
 FINDINGS: Final = (LOST, STUCK, READ_ABORTED, DUPLICATED, CRASHED)
 """The verdicts that are reported, worst first."""
 PASSED, UNKNOWN, UNCONFIRMED, NOT_REACHED = "passed", "unknown", "unconfirmed", "not_reached"
+UNFINISHED: Final = "unfinished"
+"""Under pytest: the test has ended before the application had finished its work, so klamm cannot judge."""
 
 
 class Verdict(NamedTuple):

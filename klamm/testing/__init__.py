@@ -42,6 +42,8 @@ watchers: list[Any] = []
 A cluster calls their methods `started`, `resetting` and `stopping`, `added` for a new fault rule, `launched` for a new
 application, and `lacks` if Kafka lacks a feature that the test needs.
 """
+trial: Any = None
+"""The current repetition of a test under `pytest --klamm-explore`: see `klamm/explore/under_pytest/trial.py`."""
 
 if TYPE_CHECKING:
     from klamm.control.errors import ApplicationError

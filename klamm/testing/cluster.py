@@ -182,7 +182,7 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
-class Cluster(Controls["Fault"]):
+class Cluster(Controls["testing.Fault"]):
     """A Kafka cluster for a test. It is ready when the `with` block begins, and is removed when the block ends.
 
     Numbers can also be given as strings, for example from an environment variable.
@@ -461,6 +461,8 @@ class Cluster(Controls["Fault"]):
             self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
             for watcher in testing.watchers:
                 watcher.started(self)
+            if testing.trial is not None:
+                testing.trial.started(self)
         return self
 
     def stop(self) -> None:
@@ -648,6 +650,8 @@ class Cluster(Controls["Fault"]):
             started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
         for watcher in testing.watchers:
             watcher.launched(started)
+        if testing.trial is not None:
+            testing.trial.launched(started)
         return started
 
     def topics(self) -> list[str]:
@@ -683,6 +687,8 @@ class Cluster(Controls["Fault"]):
         result = self.control(
             name, **{key: each.id if isinstance(each, Fault) else each for key, each in arguments.items()}
         )
+        if testing.trial is not None and name in ("reset", "restore"):
+            testing.trial.was_reset(self)
         return Fault(self, result["id"]) if name == "fault" else result
 
     def control(self, name: str, /, **arguments: Any) -> Any:
@@ -691,6 +697,8 @@ class Cluster(Controls["Fault"]):
         # Generators and dict views cannot be pickled, and a generator's code must run in the test's thread.
         lazy: Any = Iterator | MappingView
         arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
+        if testing.trial is not None and _is_wait(name, arguments):
+            arguments["timeout"] = testing.trial.wait_timeout(arguments.get("timeout"))
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
             from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S

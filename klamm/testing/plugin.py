@@ -72,6 +72,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     for name, text in _ENGINE_OPTIONS.items():
         parser.getgroup("klamm").addoption(f"--klamm-{name.replace('_', '-')}", metavar=name.upper(), help=text)
         parser.addini(f"klamm_{name}", text)
+    add = parser.getgroup("klamm").addoption
+    add("--klamm-explore", action="store_true", help="repeat each test of an application with one fault at a time")
+    add("--klamm-replay", metavar="FAULT", help="explore with only this fault, and show its timeline")
+    add("--klamm-accept", metavar="FILE", help="known findings of --klamm-explore that do not fail a test")
 
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
@@ -125,6 +129,10 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(watcher, "klamm-watcher")
     outer, testing.watchers = testing.watchers, [watcher]
     config.add_cleanup(lambda: setattr(testing, "watchers", outer))
+    if config.getoption("--klamm-explore") or config.getoption("--klamm-replay") is not None:
+        config.pluginmanager.import_plugin("klamm.explore.under_pytest.hooks")
+    elif config.getoption("--klamm-accept") is not None:
+        raise pytest.UsageError("klamm: --klamm-accept needs --klamm-explore")
 
 
 # -- the marker --

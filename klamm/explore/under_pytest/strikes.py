@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from klamm.explore import faults
-from klamm.explore.behaviour import FETCHES, GROUP_APIS, Behaviour, observe
+from klamm.explore.behaviour import FETCHES, GROUP_APIS, Behaviour, delivered_topics, observe
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.results import LoggedRequest
     from klamm.testing import Cluster
 
 
 class Strike(NamedTuple):
-    """How a fault strikes in a test: the action and keys of a rule, and whether the application is killed at its hit."""
+    """A fault in a test: the action and keys of its rule, and whether the application is killed at the rule's hit."""
 
     fault: faults.Fault
     action: Any
@@ -26,28 +25,29 @@ class Strike(NamedTuple):
 def observe_test(cluster: Cluster) -> Behaviour:
     """Return the behaviour of the application in a test, without that of the test's own producers and consumers.
 
-    A topic is an input if a consumer has got records from it that no earlier delivery can have caused. The groups that
-    read an input are the application's. All topics that these groups read are the test's to arrange, and all others
-    that clients write are the application's output.
+    A topic is an input if a consumer has got records from it that were written before any consumer got a record. The
+    groups that read an input are the application's. The other topics that clients write are its output, unless the test
+    arranges them: it has written them before the first delivery, or with the producer that has written an input.
     """
     deliveries = [
-        (each["response_time"] or 0, topic) for each in cluster.requests(FETCHES) for topic in _delivered(each)
+        (each["response_time"] or 0, topic) for each in cluster.requests(FETCHES) for topic in delivered_topics(each)
     ]
-    first_write: dict[str, float] = {}
-    for each in cluster.requests("Produce"):
-        for topic in each["topics"]:
-            first_write.setdefault(topic, each["time"])
+    writes = cluster.requests("Produce")
     began_ms = min(deliveries, default=(0, ""))[0]
-    inputs = {topic for _, topic in deliveries if first_write.get(topic, 0) < began_ms}
+    early = {topic for each in writes if each["time"] <= began_ms for topic in each["topics"]}
+    late = {topic for each in writes for topic in each["topics"]} - early
+    inputs = {topic for _, topic in deliveries} - late
     topics_by_group: dict[str, set[str]] = {}
     for each in cluster.requests(GROUP_APIS):
         for group in each["groups"]:
             topics_by_group.setdefault(group, set()).update(each["topics"])
     groups = sorted(group for group, topics in topics_by_group.items() if topics & inputs)
     read = inputs.union(*(topics_by_group[group] for group in groups))
+    arranging = {(each["node"], each["connection"]) for each in writes if not inputs.isdisjoint(each["topics"])}
+    arranged = {topic for each in writes if (each["node"], each["connection"]) in arranging for topic in each["topics"]}
     behaviour = observe(cluster, inputs, is_batch=False)
     return behaviour._replace(
-        written=sorted(first_write.keys() - read),
+        written=sorted(late - read - arranged),
         internal=[],
         groups=groups,
         committed=sorted(read.intersection(behaviour.committed)),
@@ -55,19 +55,10 @@ def observe_test(cluster: Cluster) -> Behaviour:
     )
 
 
-def _delivered(fetch: LoggedRequest) -> Iterator[str]:
-    for topic in (fetch["response"] or {}).get("responses", ()):
-        if any(row["records"] for row in topic["partitions"]):
-            yield from [topic["topic"]] if "topic" in topic else fetch["topics"]
-
-
 def plan(behaviour: Behaviour, engine: str, *, can_kill: bool) -> list[Strike]:
     """Return the faults that can apply. Only a command that `Cluster.run` has started can be killed."""
-    planned = []
-    for fault in faults.plan(behaviour, engine, holds_back=False):
-        if (strike := _strike(fault, behaviour)) is not None and (can_kill or not strike.kills):
-            planned.append(strike)
-    return planned
+    strikes = (_strike(fault, behaviour) for fault in faults.plan(behaviour, engine, holds_back=False))
+    return [strike for strike in strikes if strike is not None and (can_kill or not strike.kills)]
 
 
 def _strike(fault: faults.Fault, behaviour: Behaviour) -> Strike | None:

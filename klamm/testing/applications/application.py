@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
+from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
 from klamm.control.timeline import ENDED
@@ -53,6 +55,7 @@ class Application:
         self._name, self._new_launch, self._ask_to_stop, self._listener = name, launch, stop, listener
         self._crash: BaseException | None = None
         """The error of a crash, until it has been raised."""
+        self._restarting = threading.RLock()
         self._start()
 
     def __repr__(self) -> str:
@@ -61,6 +64,10 @@ class Application:
     @property
     def is_running(self) -> bool:
         return not self._launch.ended.is_set()
+
+    @property
+    def _is_command(self) -> bool:
+        return isinstance(self._launch, CommandLaunch)
 
     @property
     def _is_finished(self) -> bool:
@@ -89,15 +96,17 @@ class Application:
         `stop`. Raises the application's error if it has crashed, and ApplicationError if it does not end in time.
         """
         __tracebackhide__ = True
-        launch, timeout_s = self._launch, duration_ms("timeout", timeout) / 1000
-        if self.is_running:
-            self._check_can_wait("stop")
-            self._request_stop()
-            if not launch.ended.wait(timeout_s):
-                if isinstance(launch, CommandLaunch):
-                    self.kill()
-                hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
-                raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
+        timeout_s = duration_ms("timeout", timeout) / 1000
+        with self._restarting:
+            launch = self._launch
+            if self.is_running:
+                self._check_can_wait("stop")
+                self._request_stop()
+        if not launch.ended.wait(timeout_s):
+            if isinstance(launch, CommandLaunch):
+                self.kill()
+            hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
+            raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
         self.raise_crash()
 
     def kill(self) -> None:
@@ -144,6 +153,18 @@ class Application:
         self._launch = self._new_launch(self._on_end)
         self._listener.started(self)
 
+    def _kill_and_start(self, between: Callable[[], object]) -> None:
+        """Kill a command and start it again, for `pytest --klamm-explore`. The test may stop it meanwhile."""
+        with self._restarting:
+            launch = self._command("kill")
+            if self.is_running and not launch.is_stopping:
+                launch.is_stopping = True
+                launch.kill()
+                launch.ended.wait()
+                self._listener.note("klamm kills the application")
+                between()
+                self._start()
+
     def _request_stop(self) -> None:
         if not self._launch.is_stopping:
             self._launch.is_stopping = True
@@ -162,6 +183,9 @@ class Application:
                 else f"{type(error).__name__}: {first}"
             )
             self._listener.note(f"{self._name[:1].upper()}{self._name[1:]} has crashed: {summary}", is_cause=True)
+            if testing.trial is not None and not launch.is_stopping and testing.trial.restarts(error):
+                self._start()
+                return
             error.add_note(f"This error has crashed {self._name}.")
             if "main thread" in str(error):
                 error.add_note("A function runs on another thread. To give it the main thread, run it as a command.")
