@@ -697,8 +697,8 @@ class Cluster(Controls["testing.Fault"]):
         # Generators and dict views cannot be pickled, and a generator's code must run in the test's thread.
         lazy: Any = Iterator | MappingView
         arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
-        if testing.trial is not None and _is_wait(name, arguments):
-            arguments["timeout"] = testing.trial.wait_timeout(arguments.get("timeout"))
+        if testing.trial is not None:
+            testing.trial.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
             from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S

@@ -25,7 +25,6 @@ from klamm.testing import ApplicationError, ClusterError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.declarations import Duration
     from klamm.control.results import PartitionOffset
     from klamm.explore.outputs import Difference, Expectation
     from klamm.explore.under_pytest.strikes import Strike
@@ -66,9 +65,15 @@ class FaultTrial(Trial):
         if self._rule is not None and cluster is self._cluster and not self._was_hit and not self._over.is_set():
             self._add_rule(cluster)
 
-    def wait_timeout(self, given: Duration | None) -> Duration | None:
-        """Outlast the watching thread: recovering takes longer than the test's author has allowed for."""
-        return given if self._clean.expects_timeout else 4 * self._patience_s
+    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
+        if is_wait and not self._clean.expects_timeout:  # recovering takes longer than the test's author allows for
+            arguments["timeout"] = 4 * self._patience_s
+        fault = self._strike.fault
+        is_input = name == "produce" and arguments.get("topic") == fault.topic and cluster is self._cluster
+        # No rule matches a control, so write the odd record here, before the test's own records.
+        if is_input and fault.odd_records and self._rule is not None and not (self._was_hit or self._rule.clear()):
+            self._was_hit = True
+            cluster.control("produce", **self._strike.odd_record)
 
     def restarts(self, error: BaseException) -> bool:
         if self._cluster is None or self._over.is_set():
@@ -185,6 +190,8 @@ class FaultTrial(Trial):
             return verdicts.STUCK
         if name == verdicts.LOST and state.has_passed_input:
             return verdicts.LOST
+        if name == verdicts.CRASHED and fault.odd_records and state.lag:  # it may have gone on crashing
+            return verdicts.UNFINISHED
         is_behind = state.lag > fault.odd_records
         if not (name == verdicts.LOST or (is_behind and not self._behaviour.written)):
             return name

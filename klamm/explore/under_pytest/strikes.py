@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.explore import faults
@@ -14,12 +14,17 @@ if TYPE_CHECKING:
 
 
 class Strike(NamedTuple):
-    """A fault in a test: the action and keys of its rule, and whether the application is killed at the rule's hit."""
+    """A fault in a test, with the action and the keys of its rule.
+
+    With `kills`, the application is killed at the rule's hit. `odd_record` has the arguments of `produce` for a record
+    that is to come before the test's own.
+    """
 
     fault: faults.Fault
     action: Any
     keys: dict[str, Any]
     kills: bool = False
+    odd_record: Mapping[str, Any] = {}
 
 
 def observe_test(cluster: Cluster) -> Behaviour:
@@ -67,8 +72,9 @@ def _strike(fault: faults.Fault, behaviour: Behaviour) -> Strike | None:
     expel = {"control": {"name": "expel", "group": group}}
 
     def odd(value: object) -> Strike:
-        control = {"name": "produce", "topic": fault.topic, "key": faults.ODD_KEY, "value": value}
-        return Strike(fault, "run", {"api": FETCHES, "topic": fault.topic, "control": control})
+        record = {"topic": fault.topic, "key": faults.ODD_KEY, "value": value}
+        keys = {"api": f"Produce|{FETCHES}", "topic": fault.topic, "control": {"name": "produce", **record}}
+        return Strike(fault, "run", keys, odd_record=record)
 
     strikes: dict[str, Callable[[], Strike]] = {
         "lost-response": lambda: Strike(fault, "lose_response", write),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from klamm.explore import faults
 from klamm.explore.under_pytest.strikes import observe_test
@@ -13,7 +13,6 @@ from klamm.testing import ClusterError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.declarations import Duration
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.outputs import Output
     from klamm.testing import Application, Cluster
@@ -57,9 +56,8 @@ class Trial:
     def was_reset(self, cluster: Cluster) -> None:
         """Note that a reset or restore has removed the cluster's fault rules."""
 
-    def wait_timeout(self, given: Duration | None) -> Duration | None:
-        """Return the timeout for a wait of the test."""
-        return given
+    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
+        """Act before a control runs. This may change its `arguments`."""
 
     def restarts(self, error: BaseException) -> bool:
         """Return whether an application that has crashed is to be restarted."""

@@ -1,0 +1,135 @@
+"""`klamm explore` finds an application's bugs, gives no false alarm, and explains what it cannot explore."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from compat.harness.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+
+EXPLORE = [sys.executable, "-m", "klamm", "explore"]
+BILLING = ["--", sys.executable, "billing.py"]
+CONNECT = """
+import os, time
+from confluent_kafka import Producer
+producer = Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+"""
+
+
+@pytest.fixture
+def project(tmp_path):
+    return shutil.copytree(Path(__file__).with_name("apps"), tmp_path / "project")
+
+
+def explore(project, *arguments):
+    return subprocess.run([*EXPLORE, *arguments], cwd=project, capture_output=True, text=True, check=False)
+
+
+def verdicts(project, *arguments):
+    """Return the exit status, and the verdict of each fault."""
+    done = explore(project, "--seed", "orders.toml", "--json", "found.json", *arguments)
+    assert done.returncode in (0, 1), done.stderr
+    runs = json.loads((project / "found.json").read_text())["runs"]
+    return done.returncode, {each["fault"]: each["verdict"] for each in runs}
+
+
+@pytest.mark.timeout(300)
+def test_the_bugs_are_found_explained_replayed_and_accepted(project):
+    seed = project / "orders.toml"
+    seed.write_text(seed.read_text().replace('"ann"', '"<b>ann"'))
+    status, found = verdicts(project, "--html", "found.html", *BILLING)
+    assert status == 1
+    assert {fault: verdict for fault, verdict in found.items() if verdict in ("lost", "stuck")} == {
+        "refused-write:invoices": "lost",
+        "kill-before-write:invoices": "lost",
+        "tombstone:orders": "stuck",
+        "garbage:orders": "stuck",
+    }
+    assert found["lost-response:invoices"] == "duplicated"
+    assert "transaction-timeout" not in found
+
+    findings = {each["fault"]: each for each in json.loads((project / "found.json").read_text())["findings"]}
+    held = findings["kill-before-write:invoices"]
+    assert "<b>ann" in [each["key"] for each in held["records"]]
+    assert "enable.auto.commit=false" in held["advice"]
+    assert "klamm kills the application" in [row["text"] for row in held["timeline"]]
+    page = (project / "found.html").read_text()
+    assert "&lt;b&gt;ann" in page and "<b>ann" not in page
+
+    replay = shlex.split(findings["tombstone:orders"]["replay"])[2:]
+    done = explore(project, "--accept", "found.json", *replay)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "1 fault: 1 stuck")
+    assert "TypeError" in done.stdout
+
+
+@pytest.mark.timeout(300)
+def test_the_corrected_application_loses_nothing(project):
+    status, found = verdicts(project, *BILLING, "fixed")
+    assert status == 0
+    assert {*found.values()} == {"passed", "duplicated", "crashed"}
+    assert (found["refused-write:invoices"], found["second-member"]) == ("crashed", "passed")
+
+
+def test_duplicates_fail_with_exactly_once(project):
+    arguments = ["--exactly-once", "--replay", "kill-after-write:invoices", *BILLING, "fixed"]
+    assert verdicts(project, *arguments) == (1, {"kill-after-write:invoices": "duplicated"})
+
+
+def test_a_check_judges_output_that_is_not_in_kafka(project):
+    check = 'test "$(sort -u "$KLAMM_RUN_DIR/orders" | wc -l)" -eq 6'
+    replays = ["--replay", "kill-after-commit", "--replay", "kill-before-commit"]
+    found = verdicts(project, "--check", check, "--jobs", "2", *replays, "--", sys.executable, "sink.py")
+    assert found == (1, {"kill-after-commit": "lost", "kill-before-commit": "passed"})
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--", "no-such-program"], "cannot run no-such-program: No such file or directory"),
+        (["--", sys.executable, "-c", "import shop"], "No module named 'shop'"),
+        (["--", "true"], "has exited before it has connected"),
+        (["--start-timeout", "1", "--", "sleep", "600"], "has not connected within 1 s"),
+        (
+            ["--start-timeout", "5", "--patience", "1", "--", sys.executable, "-c",
+             f"{CONNECT}while True: producer.produce('ticks', 'x'); producer.flush(); time.sleep(0.05)"],
+            "has not come to rest",
+        ),
+        (["--before", "echo no database; false", "--", "true"], "no database"),
+        (["--seed", "missing.toml", "--", "true"], "missing.toml"),
+        (["--accept", "billing.py", "--", "true"], "--accept billing.py: line 1 needs a verdict"),
+        (["--seed", "orders.toml", "--json", "orders.toml", "--", "true"], "would overwrite orders.toml"),
+        (["--quiet", "soon", "--", "true"], "--quiet must be above 0"),
+    ],
+)  # fmt: skip
+def test_what_cannot_be_explored_is_explained(project, arguments, message):
+    done = explore(project, *arguments)
+    assert done.returncode == 2
+    assert message in done.stderr and "klamm/explore" not in done.stderr
+
+
+def is_alive(pid):
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    stat = Path(f"/proc/{pid}/stat")
+    return not stat.exists() or ") Z " not in stat.read_text()
+
+
+def test_no_process_outlives_a_killed_exploration(project):
+    script, pids = "sleep 600 & echo $$ $! > pids; wait", project / "pids"
+    with subprocess.Popen([*EXPLORE, "--", "sh", "-c", script], cwd=project) as exploring:
+        try:
+            wait_until(lambda: pids.exists() and pids.read_text().endswith("\n"))
+            shell, child = map(int, pids.read_text().split())
+            assert is_alive(shell) and is_alive(child)
+        finally:
+            exploring.kill()
+    wait_until(lambda: not is_alive(shell) and not is_alive(child))

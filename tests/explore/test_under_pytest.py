@@ -1,0 +1,127 @@
+"""`pytest --klamm-explore` repeats existing tests with faults, and the cluster gives the verdict."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
+
+TESTS = """
+import json, sys, time
+import pytest
+from confluent_kafka import Consumer, KafkaException, Producer
+
+ORDERS = [{"id": number, "cups": 1} for number in range(3)]
+
+
+def test_fixed_command(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    with klamm_cluster.run([sys.executable, "billing.py", "fixed"]):
+        assert len(klamm_cluster.records("invoices", count=3)) == 3  # a duplicate fails this
+
+
+def bill(config):
+    consumer = Consumer(config | {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+    producer = Producer(config)
+    consumer.subscribe(["orders"])
+    try:
+        while True:
+            if (record := consumer.poll(0.05)) is not None and not record.error():
+                producer.produce("invoices", json.dumps({"order": json.loads(record.value())["id"]}))
+                producer.flush()
+                consumer.commit(record, asynchronous=False)
+    finally:
+        consumer.close()
+
+
+@pytest.fixture
+def cluster(klamm_session_cluster):
+    klamm_session_cluster.reset()
+    return klamm_session_cluster
+
+
+def test_buggy_function(cluster):
+    cluster.reset()
+    producer = Producer(cluster.client_config)
+    for order in ORDERS:
+        producer.produce("orders", json.dumps(order))
+    producer.produce("customers", "ann")
+    producer.flush()
+    cluster.create_topic("invoices")
+    with cluster.run(bill, cluster.client_config):
+        while len(cluster.records("invoices")) < 3:  # a lost record makes this loop endless
+            time.sleep(0.05)
+        producer.produce("audit", "done")
+        producer.flush()
+
+
+def test_buggy_command(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    with klamm_cluster.run([sys.executable, "billing.py"]):
+        klamm_cluster.records("invoices", count=3, timeout=60)
+
+
+def test_failing(klamm_cluster):
+    assert klamm_cluster.topics() == ["orders"]
+
+
+def test_without_an_application(klamm_cluster):
+    klamm_cluster.produce("orders", "tea")
+"""
+
+
+def run_pytest(tmp_path, *arguments):
+    shutil.copy(Path(__file__).with_name("apps") / "billing.py", tmp_path)
+    (tmp_path / "test_shop.py").write_text(TESTS)
+    plugins = ["--disable-plugin-autoload", "-p", "klamm.testing.plugin", "-p", "pytest_timeout"]
+    command = [sys.executable, "-m", "pytest", *plugins, *arguments]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def test_duplicates_and_crashes_do_not_fail_a_test(tmp_path):
+    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_fixed_command")
+    assert status == 0, output
+    assert "  duplicated kill-after-write:invoices\n" in output
+    assert "  crashed refused-write:invoices\n" in output
+    assert "not_reached" not in output
+
+
+def test_findings_fail_a_test_and_spare_its_own_producer(tmp_path):
+    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_buggy_function")
+    assert status == 1
+    assert "The application reads orders, and klamm compares its output in invoices." in output
+    assert "\nlost refused-write:invoices\n" in output
+    assert "\nstuck garbage:orders\n" in output
+    assert "Replay: pytest test_shop.py::test_buggy_function --klamm-replay garbage:orders\n" in output
+    assert "kill-" not in output  # a function cannot be killed
+
+
+def test_a_replay_shows_the_timeline_and_can_be_accepted(tmp_path):
+    (tmp_path / "known.txt").write_text("STUCK tombstone:orders  # on purpose\r\n", encoding="utf-16")
+    replay = ["test_shop.py::test_buggy_command", "--klamm-replay", "tombstone:orders"]
+    status, output = run_pytest(tmp_path, *replay, "--klamm-accept", "known.txt")
+    assert status == 0, output
+    assert "has crashed: the command has exited with status 1" in output and "1 fault: 1 stuck" in output
+
+
+def test_other_tests_keep_their_result(tmp_path):
+    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_failing or test_without")
+    assert status == 1
+    assert "1 failed, 1 passed" in output and "assert [] == ['orders']" in output and "No fault applies" in output
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--klamm-accept", "known.txt"], "--klamm-accept needs --klamm-explore"),
+        (["--klamm-explore", "--klamm-accept", "known.txt"], "known.txt: No such file or directory"),
+        (["--klamm-replay", "typo", "-k", "test_without"], "there is no fault typo for this test"),
+    ],
+)
+def test_wrong_options_are_explained(tmp_path, arguments, message):
+    status, output = run_pytest(tmp_path, *arguments)
+    assert status != 0 and message in output

@@ -1,0 +1,80 @@
+"""Outputs are compared although they contain timestamps and random ids, and the difference gives the verdict."""
+
+import itertools
+
+import pytest
+
+from klamm.explore.faults import Fault
+from klamm.explore.outputs import Expectation
+from klamm.explore.verdicts import by_output
+from klamm.schemas.record_json import DecodedRecord
+
+serial = itertools.count()
+
+
+def record(value, topic="invoices"):
+    return DecodedRecord(topic, 0, 0, 0, None, value, [], None, None, None)
+
+
+def as_json(order):
+    number = next(serial)
+    return {"id": f"9b1deb4d-3b7d-4bad-9bdd-{number:012}", "at": 1.5 + number, "day": "2026-01-05", "order": order}
+
+
+def as_text(order):
+    return f"order {order} was billed at 2026-01-05T10:00:00.{next(serial):03}Z".encode()
+
+
+def as_binary(order):
+    return bytes([0xFF, order])
+
+
+def invoices(orders, form=as_json):
+    return {"invoices": [record(form(order)) for order in orders]}
+
+
+def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_crashed=False):
+    fault = Fault(kind, "", "", lambda run: True, odd_records)
+    return by_output(expectation.compare(output), expectation, fault, has_crashed=has_crashed)
+
+
+@pytest.mark.parametrize("form", [as_json, as_text, as_binary])
+@pytest.mark.parametrize(
+    ("orders", "expected"),
+    [([3, 1, 2], "passed"), ([1, 3], "lost"), ([1, 2, 2, 3], "duplicated"), ([1, 1, 3], "lost"), ([], "lost")],
+)
+def test_records_are_matched_by_their_stable_words(form, orders, expected):
+    expectation = Expectation([invoices([1, 2, 3], form), invoices([2, 1, 3], form)])
+    assert verdict(expectation, invoices(orders, form)) == expected
+
+
+def test_the_missing_record_is_named():
+    expectation = Expectation([invoices([1, 2, 3]), invoices([1, 2, 3])])
+    assert [each.value["order"] for each in expectation.compare(invoices([1, 1, 3])).missing] == [2]
+
+
+def test_records_without_a_stable_word_are_counted():
+    def random_ids(count):
+        return {"invoices": [record(f"id{next(serial)}") for _ in range(count)]}
+
+    expectation = Expectation([random_ids(3), random_ids(3)])
+    assert [verdict(expectation, random_ids(count)) for count in (2, 3, 4)] == ["lost", "passed", "duplicated"]
+
+
+def test_a_topic_whose_count_varies_is_not_judged():
+    expectation = Expectation([invoices([1, 2]), invoices([1, 2, 3])])
+    assert (expectation.varying, verdict(expectation, invoices([]))) == (["invoices"], "passed")
+
+
+def test_other_records_in_place_of_the_missing_ones_are_no_loss():
+    expectation = Expectation([invoices([1, 2, 3]), invoices([1, 2, 3])])
+    dead_letter = {"dead": [record("order 2", "dead")]}
+    assert verdict(expectation, invoices([1, 3]) | dead_letter, "refused-write") == "passed"
+    assert verdict(expectation, invoices([1, 3, 9])) == "unknown"
+    assert verdict(expectation, invoices([1, 3]) | dead_letter, "garbage", odd_records=1) == "lost"
+
+
+def test_output_for_an_aborted_record_and_crashes():
+    expectation = Expectation([invoices([1, 2]), invoices([1, 2])])
+    assert verdict(expectation, invoices([1, 1, 2]), "aborted-record", odd_records=1) == "read_aborted"
+    assert verdict(expectation, invoices([1, 2]), has_crashed=True) == "crashed"
