@@ -96,6 +96,13 @@ func TestApplications(t *testing.T) {
 		ok(must(c.RunCommand(shell("exit 0"))).Wait(ctx))
 	})
 
+	t.Run("the report hides a command's secrets", func(t *testing.T) {
+		words := []string{"true", "--password", "a", "-Dsasl.jaas.config=b=c", "--set=API_TOKEN=d", "--topic", "tokens"}
+		ok(must(c.RunCommand(klamm.Command{Args: words})).Wait(ctx))
+		shown := "`true --password <hidden> -Dsasl.jaas.config=<hidden> --set=API_TOKEN=<hidden> --topic tokens` starts"
+		contains(t, must(c.Report(ctx, time.Time{})).Timeline, shown)
+	})
+
 	t.Run("an unseen crash and a rule's failed control fail the test", func(t *testing.T) {
 		test := &recorder{TB: t}
 		c.Watch(test)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,9 @@ const (
 	// outputTime limits the wait for the last output, because a process that has left the group may keep the pipe open.
 	outputTime = time.Second
 )
+
+// secretName matches the names of options and settings whose values are secrets.
+var secretName = regexp.MustCompile(`(?i)password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key`)
 
 // A Command is a program for [Cluster.RunCommand]. In Args and Env, {bootstrap_servers} stands for the brokers' addresses.
 type Command struct {
@@ -54,8 +58,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	for name, value := range command.Env {
 		variables = append(variables, name+"="+fill(value))
 	}
-	shown, _, _ := strings.Cut(strings.Join(append([]string{filepath.Base(words[0])}, words[1:]...), " "), "\n")
-	a := c.newApplication(fmt.Sprintf("`%.100s`", shown), func(l *launch) (func() error, error) {
+	a := c.newApplication(commandName(words), func(l *launch) (func() error, error) {
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Dir = command.Dir
 		cmd.Env = append(append([]string{"PYTHONUNBUFFERED=1"}, cmd.Environ()...), variables...) // the last one counts
@@ -72,7 +75,25 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	return a, nil
 }
 
-// Output returns what a command has printed since its latest start, on standard output and standard error.
+// commandName returns the beginning of a command line for errors and the report.
+// It hides the values in arguments such as "--password x" and "-Dsasl.password=x".
+func commandName(words []string) string {
+	line := filepath.Base(words[0])
+	for i, word := range words[1:] {
+		if before := words[i]; strings.HasPrefix(before, "-") && !strings.Contains(before, "=") && secretName.MatchString(before) {
+			word = "<hidden>"
+		} else if name := secretName.FindStringIndex(word); name != nil {
+			if rest, _, hasValue := strings.Cut(word[name[1]:], "="); hasValue {
+				word = word[:name[1]] + rest + "=<hidden>"
+			}
+		}
+		line += " " + word
+	}
+	line, _, _ = strings.Cut(line, "\n")
+	return fmt.Sprintf("`%.100s`", line)
+}
+
+// Output returns the last 4 MB that a command has printed since its latest start, on standard output and standard error.
 // It is empty for a function.
 func (a *Application) Output() string {
 	if p := a.current.Load().process; p != nil {

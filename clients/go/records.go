@@ -138,13 +138,37 @@ func data(value any) any {
 	return value
 }
 
-// withData returns a copy of args in which [data] has converted each value.
+// withData returns a copy of args in which [data] has converted each value, and each item of "headers" and "values".
 func withData(args map[string]any) Args {
 	converted := Args{}
 	for name, value := range args {
+		if name == "headers" || name == "values" {
+			value = itemData(value)
+		}
 		converted[name] = data(value)
 	}
 	return converted
+}
+
+// itemData applies [data] to each item of a slice, or of a map with string keys.
+// It returns other values unchanged, as well as bytes and a []Header, which [data] converts as a whole.
+func itemData(collection any) any {
+	items := reflect.ValueOf(collection)
+	if items.Kind() == reflect.Map && items.Type().Key().Kind() == reflect.String {
+		byName := Args{}
+		for _, name := range items.MapKeys() {
+			byName[name.String()] = data(items.MapIndex(name).Interface())
+		}
+		return byName
+	}
+	if _, isHeaders := collection.([]Header); !isHeaders && items.Kind() == reflect.Slice && items.Type().Elem().Kind() != reflect.Uint8 {
+		list := make([]any, items.Len())
+		for i := range list {
+			list[i] = data(items.Index(i).Interface())
+		}
+		return list
+	}
+	return collection
 }
 
 func millis(moment time.Time) any {

@@ -35,7 +35,7 @@ func TestArrangingAndAsserting(t *testing.T) {
 		DeclaredTopics: []klamm.Topic{{Name: "prices", Partitions: 2, Records: []klamm.Message{{Value: []byte{255}, Partition: klamm.Partition(1)}}}},
 		SeedData:       &klamm.Seed{Schemas: []klamm.SeedSchema{{Subject: "payments-value", Schema: `"long"`}}},
 		Faults:         []string{"do=count,optional=true"},
-		Rules:          []klamm.Rule{{Do: klamm.Run, ClientID: "t", Control: klamm.Args{"name": "produce", "topic": "pings", "value": []byte{254}}}},
+		Rules:          []klamm.Rule{{Do: klamm.Run, ClientID: "t", Control: klamm.Args{"name": "produce", "topic": "pings", "values": [][]byte{{254}}}}},
 	})
 	ctx := within(t, 5*time.Minute)
 	headers := []klamm.Header{{Name: "source", Value: []byte{255}}}
@@ -53,6 +53,10 @@ func TestArrangingAndAsserting(t *testing.T) {
 		equal(t, values, []klamm.Bytes{[]byte(`{"in_cups":2}`), {254}, nil, {}, []byte("7")})
 		where := klamm.Args{"key": []byte("alice"), "value": order{2}, "headers": headers}
 		equal(t, string(must(c.FindJSONRecords(ctx, "orders", klamm.Query{Where: where}))[0].Value), `{"in_cups": 2}`)
+		for _, byName := range []any{klamm.Args{"source": []byte{255}}, map[string]klamm.Bytes{"source": {255}}} {
+			query := klamm.Query{Where: klamm.Args{"headers": byName}, Count: klamm.NoWait}
+			equal(t, len(must(c.FindRecords(ctx, "orders", query))), 1)
+		}
 		equal(t, must(c.FindRecords(ctx, "orders", klamm.Query{Where: klamm.Args{"key": "eve"}, Count: klamm.NoWait})), []klamm.Record{})
 
 		must(c.ProduceWith(ctx, "payments", klamm.ProduceOptions{ValueSchema: "latest"}, int64(9007199254740993)))
