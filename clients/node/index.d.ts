@@ -221,7 +221,7 @@ export interface CommandOptions {
  */
 export interface Application<Result = unknown> extends AsyncDisposable {
   readonly isRunning: boolean;
-  /** What a command has printed since its latest start, on standard output and standard error. */
+  /** The last 4 MB that a command has printed since its latest start, on standard output and standard error. */
   readonly output: string;
   /** The process id of a command's latest start. */
   readonly pid: number | undefined;

@@ -7,7 +7,9 @@ prepare();
 
 beforeEach(({ task, onTestFinished }) => {
   const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];
-  const test = watcherOf().begin(outcome);
+  // A test with `repeats` begins with the outcome of its previous run, which does not mean that this run is over.
+  const previous = outcome();
+  const test = watcherOf().begin(() => (outcome() === previous ? undefined : outcome()));
   onTestFinished(async () => {
     const { error, report } = await watcherOf().end(test, outcome() ?? "skipped");
     if (report) console.error(report);

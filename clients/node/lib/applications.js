@@ -5,11 +5,15 @@ const path = require("node:path");
 const { ControlError } = require("./embedded.js");
 const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
 const { resolvesWithin, timeoutMs } = require("./time.js");
+const { wellFormed } = require("./wire.js");
 
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
 const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER"];
 const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
 const NAME_MAX = 100;
+/** Matches the names of options and settings whose values are secrets. */
+const SECRET_NAME = /password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key/i;
+const SECRET_ASSIGNMENT = new RegExp(`((?:${SECRET_NAME.source})[^=]*=).*`, "is");
 
 /** The applications of one cluster. */
 class Supervisor {
@@ -38,8 +42,7 @@ class Supervisor {
   }
 
   async note(text, isCause = false) {
-    // Buffer.from replaces lone surrogates, which klamm refuses.
-    await this.#cluster.note(String(Buffer.from(text)), { isCause }).catch(() => {}); // the cluster has stopped
+    await this.#cluster.note(wellFormed(text), { isCause }).catch(() => {}); // the cluster has stopped
   }
 
   crashed(application, error) {
@@ -228,8 +231,16 @@ function ofCommand(command, options, { bootstrapServers, registry }) {
   for (const name of ADDRESS_VARIABLES) env[name] = bootstrapServers;
   for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
   for (const [name, value] of Object.entries(own)) env[name] = value === undefined ? value : filled(value);
-  const shown = [path.basename(words[0]), ...words.slice(1)].join(" ").split("\n")[0].slice(0, NAME_MAX);
+  const shown = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ").split("\n")[0].slice(0, NAME_MAX);
   return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd }) };
+}
+
+/** Hides the values in arguments such as `--password x` and `-Dsasl.password=x`. */
+function withoutSecrets(words) {
+  return words.map((word, index) => {
+    const before = words[index - 1] ?? "";
+    return /^-[^=]*$/.test(before) && SECRET_NAME.test(before) ? "<hidden>" : word.replace(SECRET_ASSIGNMENT, "$1<hidden>");
+  });
 }
 
 module.exports = { DISPOSE, Supervisor };

@@ -5,6 +5,7 @@
 const { spawn } = require("node:child_process");
 const net = require("node:net");
 const { command } = require("./command.js");
+const { toJson } = require("./wire.js");
 
 const STOP_MS = 30_000;
 const RESPONSE_MS = 30_000; // after a control's own timeout
@@ -20,7 +21,7 @@ class ControlError extends Error {
 
 /** Resolves to the line that klamm prints, and a function that ends it. It also ends when this process does. */
 async function embed(spec, timeoutMs) {
-  const input = `${JSON.stringify(spec)}\n`;
+  const input = `${toJson(spec)}\n`;
   const [program, ...first] = command();
   const options = { stdio: ["pipe", "pipe", "inherit"], env: process.env, windowsHide: true };
   const child = /\.(cmd|bat)$/i.test(program)
@@ -70,7 +71,7 @@ async function embed(spec, timeoutMs) {
 /** Resolves to the result of a control. `signal` closes the connection. */
 async function post(url, name, body, signal) {
   const { host, hostname, port, pathname } = new URL(`${url}/control/${encodeURIComponent(name)}`);
-  const content = JSON.stringify(body);
+  const content = toJson(body);
   const head = `POST ${pathname} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n`;
   const response = await new Promise((resolve) => {
     const pieces = [];

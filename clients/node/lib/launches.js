@@ -8,7 +8,8 @@ const { inspect, types } = require("node:util");
 const { resolvesWithin } = require("./time.js");
 
 const IS_WINDOWS = process.platform === "win32";
-const OUTPUT_CHUNKS = 5000;
+/** How many characters of a command's output are kept. */
+const OUTPUT_MAX = 4 << 20;
 /** How many characters are copied to the test's output. A command in a failure loop prints without end. */
 const COPIED_MAX = 100_000;
 const SHOWN_LINES = 20;
@@ -49,7 +50,7 @@ class CommandLaunch {
   hint = "it has not exited after SIGTERM, and was killed";
   isStopping = false;
   #child;
-  #chunks = [];
+  #output = "";
   #isKilled = false;
   #isOver = false;
 
@@ -69,7 +70,8 @@ class CommandLaunch {
     let room = COPIED_MAX;
     for (const pipe of [child.stdout, child.stderr]) {
       pipe.unref().setEncoding("utf8").on("data", (text) => {
-        if (this.#chunks.push(text) > OUTPUT_CHUNKS) this.#chunks.shift();
+        this.#output += text;
+        if (this.#output.length > 2 * OUTPUT_MAX) this.#output = this.output;
         if (room <= 0) return;
         room -= text.length;
         process.stdout.write(room > 0 ? text : `${text}\n[klamm omits the command's further output]\n`);
@@ -80,7 +82,7 @@ class CommandLaunch {
   }
 
   get output() {
-    return this.#chunks.join("");
+    return this.#output.slice(-OUTPUT_MAX);
   }
 
   lastLines() {

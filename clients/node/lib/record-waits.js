@@ -4,6 +4,7 @@
 const { inspect } = require("node:util");
 const { ControlError } = require("./embedded.js");
 const { now, sleep, timeoutMs } = require("./time.js");
+const { wellFormed } = require("./wire.js");
 
 const POLL_MS = 20;
 
@@ -30,7 +31,7 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     if (matching.length >= wanted) return matching;
     if (now() >= deadline) {
       const reason = missing ?? shortage(topic, matching.length, wanted, records);
-      const message = `records timed out after ${limitMs / 1000} s: ${reason}`;
+      const message = wellFormed(`records timed out after ${limitMs / 1000} s: ${reason}`);
       await cluster.note(message, { topic });
       throw new ControlError(message, 408, { topic, records: matching.length });
     }

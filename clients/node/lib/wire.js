@@ -1,18 +1,27 @@
 // Converts between the package's forms (camel case, milliseconds, Buffers) and those of the control port.
 "use strict";
 
+const { randomUUID } = require("node:crypto");
 const { types } = require("node:util");
 
 /** The keys below these are names of topics and settings, the content of records, or fields of Kafka's protocol. */
 const VERBATIM = new Set(["partitions", "key", "value", "client_config", "client_properties", "request", "response"]);
 /** The arguments that hold the test's own data. */
 const DATA = ["key", "value", "values", "headers", "where"];
+/** JSON.stringify refuses a BigInt. So it gets a string with this prefix instead, which `toJson` turns into a number. */
+const BIGINT_PREFIX = randomUUID();
+const MARKED_BIGINT = new RegExp(`"${BIGINT_PREFIX}(-?\\d+)"`, "g");
 
 /** Returns the arguments of a control or a rule, or the fields of a record, as klamm reads them. */
 function toArguments(given) {
   if (!isObject(given)) return toData(given);
+  for (const [name, value] of Object.entries(given)) {
+    // JSON would turn these into null, which selects the default: `before: NaN` would delete all records.
+    const isInvalid = Number.isNaN(types.isDate(value) ? value.getTime() : value);
+    if (isInvalid && name !== "timeout" && !DATA.includes(name)) throw new TypeError(`${name} must not be ${value}`);
+  }
   const args = snakeCase(given);
-  for (const key of ["timeout", "by"]) if (typeof args[key] === "number") args[key] /= 1000;
+  for (const key of ["timeout", "by"]) if (["number", "bigint"].includes(typeof args[key])) args[key] = Number(args[key]) / 1000;
   for (const key of DATA) if (args[key] !== undefined) args[key] = toData(args[key], key);
   if (typeof args.records === "object") args.records = mapped(args.records, toArguments);
   if (isObject(args.control)) args.control = toArguments(args.control);
@@ -37,12 +46,28 @@ function toData(data, name = "the data") {
   function replace(key, value) {
     const original = this[key];
     if (types.isUint8Array(original)) return { base64: Buffer.from(original).toString("base64") };
+    if (typeof value === "bigint") return markBigInt(key, value);
+    if (value === null && types.isDate(original)) throw new TypeError(`${name} contains an invalid Date`);
     const kind = Object.prototype.toString.call(value).slice(8, -1);
     const isPlain = kind === "Number" ? Number.isFinite(value) : /^(Object|Array|String|Boolean|Null|Undefined)$/.test(kind);
     if (isPlain) return value;
     throw new TypeError(`${name} contains ${kind === "Number" ? value : `a ${kind}`}, which JSON cannot express: convert it first`);
   }
   return JSON.parse(JSON.stringify(data, replace));
+}
+
+/** Serializes like JSON.stringify, but writes a BigInt as a number with all its digits. */
+function toJson(body) {
+  return JSON.stringify(body, markBigInt).replace(MARKED_BIGINT, "$1");
+}
+
+function markBigInt(_, value) {
+  return typeof value === "bigint" ? `${BIGINT_PREFIX}${value}` : value;
+}
+
+/** Replaces lone surrogates, which klamm refuses. They arise when a string is cut inside an emoji. */
+function wellFormed(text) {
+  return String(Buffer.from(text));
 }
 
 /** Turns the parts of a listed record that are not decoded into Buffers. */
@@ -82,4 +107,4 @@ function camelCase(value) {
   );
 }
 
-module.exports = { camelCase, isObject, toArguments, toRecord, toSpec };
+module.exports = { camelCase, isObject, toArguments, toJson, toRecord, toSpec, wellFormed };

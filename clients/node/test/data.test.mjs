@@ -63,6 +63,26 @@ test("records keep their bytes and their JSON keys", async () => {
   await assert.rejects(cluster.produce("orders", ["tea"]), /\{ values \}/);
 });
 
+test("a BigInt keeps its digits", async () => {
+  await cluster.produce("long", { values: [{ id: -(2n ** 63n) }, 2n ** 53n + 1n, 2n ** 53n], ...slow });
+  assert.equal(String((await cluster.records("long"))[0].value), '{"id":-9223372036854775808}');
+  assert.deepEqual((await cluster.records("long", { where: { value: 2n ** 53n + 1n } })).map(({ offset }) => offset), [1]);
+  await assert.rejects(cluster.control("wait", { topic: "empty", timeout: 20n }), /timed out after 0.02 s/);
+});
+
+test("NaN and invalid dates are refused instead of selecting the default", async () => {
+  await cluster.produce("kept", { value: "tea", ...slow });
+  await assert.rejects(cluster.deleteRecords("kept", { before: NaN }), /^TypeError: before must not be NaN/);
+  await assert.rejects(cluster.produce("kept", { records: [{ timestamp: new Date(NaN) }] }), /timestamp must not be Invalid Date/);
+  await assert.rejects(cluster.produce("kept", { value: { at: new Date(NaN) } }), /value contains an invalid Date/);
+  assert.equal((await cluster.records("kept")).length, 1);
+});
+
+test("a predicate times out even if its message cuts an emoji in two", async () => {
+  await cluster.produce("emoji", { value: "🍵".repeat(200), ...slow });
+  await assert.rejects(cluster.records("emoji", { where: () => false, timeout: 200 }), { status: 408, message: /🍵/ });
+});
+
 test("a predicate polls, also with fake timers", async (t) => {
   t.mock.timers.enable();
   const arrived = cluster.records("late", { where: async ({ value }) => String(value) === "milk", ...slow });
@@ -148,6 +168,22 @@ test("a command is killed, restarted and stopped with its children", slow, async
   await until(() => stubborn.output);
   await assert.rejects(cluster.wait({ topic: "empty", timeout: 50 }), { status: 408, message: /sleep 300`:\nready$/ });
   await assert.rejects(stubborn.stop({ timeout: 50 }), /has not exited after SIGTERM, and was killed/);
+});
+
+test("the report hides a command's secrets", async () => {
+  const words = ["true", "--password", "a", "-Dsasl.jaas.config=b=c", "--set=API_TOKEN=d", "--topic", "tokens"];
+  await (await cluster.run(words)).wait(slow);
+  const shown = "`true --password <hidden> -Dsasl.jaas.config=<hidden> --set=API_TOKEN=<hidden> --topic tokens` starts";
+  assert.equal((await cluster.report()).timeline.at(-2)?.text, `the application ${shown}`);
+});
+
+test("only the end of a long output is kept", async (t) => {
+  const write = process.stdout.write.bind(process.stdout);
+  // The test runner writes Buffers, and the command's output is copied as strings.
+  t.mock.method(process.stdout, "write", (/** @type {string | Buffer} */ data) => typeof data === "string" || write(data));
+  const noisy = await cluster.run(["sh", "-c", "head -c 10000000 /dev/zero; echo end"]);
+  await noisy.wait(slow);
+  assert.deepEqual([noisy.output.length, noisy.output.slice(-4)], [4 << 20, "end\n"]);
 });
 
 test("stop fails for an unseen crash, and for the failed control of an optional rule", async () => {

@@ -8,7 +8,7 @@ const RUNNERS = {
   "node:test": [["--test-reporter=tap", "test/runners/node.mjs"], /# pass 4\n# fail 4\n/],
   "node:test with a suite": [["--test-reporter=tap", "test/runners/node.mjs", "suite"], /# pass 4\n# fail 4\n/],
   Jest: [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(jest)], /4 failed, 1 skipped, 4 passed/],
-  Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/runners", "--testTimeout=240000"], /4 failed \| 4 passed/],
+  Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/runners", "--testTimeout=240000"], /4 failed \| 5 passed/],
 };
 
 for (const [name, [args, counts]] of Object.entries(RUNNERS)) {

@@ -1,4 +1,5 @@
-import { afterEach, test, vi } from "vitest";
+import { once } from "node:events";
+import { afterEach, expect, test, vi } from "vitest";
 import { start } from "klamm";
 import "klamm/vitest";
 import cases from "./cases.js";
@@ -10,3 +11,11 @@ function fakeTimers() {
 
 test("is skipped", ({ skip }) => skip());
 cases({ test, afterEach, start, fakeTimers });
+
+let repeated;
+test("passes, and a reset inside a repeated test does not stop its application", { repeats: 1 }, async () => {
+  repeated ??= await start();
+  const application = await repeated.run((signal) => once(signal, "abort"));
+  await repeated.reset({ timeout: 60_000 });
+  expect(application.isRunning).toBe(true);
+});
