@@ -9,6 +9,7 @@ from compat.harness.kafka_jars import ROOT
 from klamm.control.declarations import CONTROLS
 from klamm.faults.rules import KEYS
 from klamm.launch.spec import ClusterSpec
+from klamm.proxy import secrets
 
 JAVA = ROOT / "clients/jvm/core/src/main/java/dev/klamm"
 NODE = ROOT / "clients/node"
@@ -93,6 +94,11 @@ def test_cluster_options():
     assert typescript_members("Options") == options | {"start_timeout"}
     go = re.search(r"type Options struct \{.*?\n\}", (GO / "options.go").read_text(), re.S)[0]
     assert set(re.findall(r'json:"(\w+)', go)) == options
+
+
+def test_commands_hide_the_same_secrets_as_in_python():
+    for path in JAVA / "Command.java", NODE / "lib/applications.js", GO / "command.go":
+        assert secrets._SETTING.pattern in path.read_text().replace("\\\\", "\\"), path
 
 
 def test_rule_keys():

@@ -39,7 +39,7 @@ public final class Application implements AutoCloseable {
         return launch != null && !launch.ended.isDone();
     }
 
-    /** Returns what a command has printed since its latest start, on standard output and standard error. */
+    /** Returns a command's standard output and standard error since its latest start, or at least the last 4 MB. */
     public String output() {
         return command("output").output();
     }
@@ -132,12 +132,9 @@ public final class Application implements AutoCloseable {
         return lines.isEmpty() ? "" : "\nThe last output of " + name + ":\n" + lines;
     }
 
-    /** Asks the application to stop, once. Returns its launch, or null if it is not running. */
+    /** Asks the application to stop, once. Returns its launch, or null if it has never started. */
     private synchronized Launch requestStop() {
-        if (!isRunning()) {
-            return null;
-        }
-        if (!launch.isStopping) {
+        if (launch != null && !launch.isStopping && launch.needsStop()) {
             launch.isStopping = true;
             supervisor.note("the test stops " + name, false);
             launch.interrupt(thread);

@@ -37,7 +37,10 @@ public final class Batch {
         return with("value", value);
     }
 
-    /** Adds a record for each value, instead of {@link #value}. */
+    /**
+     * Adds a record for each value, instead of {@link #value}. A list is one value, so pass {@code list.toArray()} to
+     * get a record for each item.
+     */
     public Batch values(Object... values) {
         return adding("values", values == null ? Arrays.asList((Object) null) : Arrays.asList(values));
     }

@@ -4,6 +4,7 @@ import java.nio.file.Path;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 
 /**
  * A program for {@link Klamm#run(Command)}: {@code Command.of("java", "-jar", "billing.jar")}. No shell is involved.
@@ -12,6 +13,11 @@ import java.util.Map;
  */
 public final class Command {
     private static final int NAME_MAX = 100;
+    /** Matches the names of options and settings whose values are secrets. */
+    private static final String SECRET_NAME =
+            "(?i:password|passphrase|secret|jaas|credential|private|token|keystore\\.key|api\\.?key)";
+    private static final Pattern SECRET_OPTION = Pattern.compile("-[^=]*" + SECRET_NAME + "[^=]*");
+    private static final Pattern SECRET_ASSIGNMENT = Pattern.compile("(" + SECRET_NAME + "[^=]*=).*", Pattern.DOTALL);
 
     final List<String> words;
     final Map<String, String> variables;
@@ -56,11 +62,18 @@ public final class Command {
                 directory);
     }
 
-    /** Returns the beginning of the command line, without the program's directory. */
+    /**
+     * Returns the beginning of the command line, without the program's directory. It hides the values in arguments such
+     * as "--password x" and "-Dsasl.password=x".
+     */
     @Override
     public String toString() {
-        String line = String.join(" ", words).substring(words.get(0).replace('\\', '/').lastIndexOf('/') + 1)
-                .split("\n", 2)[0];
+        StringBuilder all = new StringBuilder(words.get(0).replaceFirst(".*[/\\\\]", ""));
+        for (int i = 1; i < words.size(); i++) {
+            all.append(' ').append(SECRET_OPTION.matcher(words.get(i - 1)).matches() ? "<hidden>"
+                    : SECRET_ASSIGNMENT.matcher(words.get(i)).replaceFirst("$1<hidden>"));
+        }
+        String line = all.toString().split("\n", 2)[0];
         return line.substring(0, Math.min(line.length(), NAME_MAX));
     }
 }

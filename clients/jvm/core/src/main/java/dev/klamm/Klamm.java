@@ -111,7 +111,10 @@ public class Klamm extends Controls implements AutoCloseable {
         return run(task, null);
     }
 
-    /** Runs a task that a callback stops instead of an interruption: {@code run(billing::serve, billing::stop)}. */
+    /**
+     * Runs a task that a callback stops instead of an interruption: {@code run(billing::serve, billing::stop)}. The
+     * callback also runs if the task has already returned, as in {@code run(streams::start, streams::close)}.
+     */
     public Application run(Application.Task task, Runnable stop) {
         Objects.requireNonNull(task, "task");
         String place = StackWalker.getInstance().walk(frames -> frames

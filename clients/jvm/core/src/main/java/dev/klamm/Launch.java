@@ -11,6 +11,11 @@ abstract class Launch {
     /** Blocks until the application has ended. Returns the reason for its crash, or null. */
     abstract Throwable run();
 
+    /** Returns whether anything is left that {@link #interrupt} could stop. */
+    boolean needsStop() {
+        return !ended.isDone();
+    }
+
     /** Asks the application to stop. The thread is the one that calls {@link #run}. */
     abstract void interrupt(Thread thread);
 

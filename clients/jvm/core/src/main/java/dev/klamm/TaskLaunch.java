@@ -11,6 +11,7 @@ final class TaskLaunch extends Launch {
 
     private final Application.Task task;
     private final Runnable stop;
+    private volatile boolean hasReturned;
 
     TaskLaunch(Application.Task task, Runnable stop) {
         this.task = task;
@@ -21,6 +22,7 @@ final class TaskLaunch extends Launch {
     Throwable run() {
         try {
             task.run();
+            hasReturned = true;
             return null;
         } catch (Throwable error) {
             boolean isInterruption = Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX)
@@ -33,6 +35,12 @@ final class TaskLaunch extends Launch {
         return error instanceof InterruptedException || error instanceof InterruptedIOException
                 || error instanceof ClosedByInterruptException
                 || error.getClass().getName().endsWith("kafka.common.errors.WakeupException");
+    }
+
+    /** A task such as {@code KafkaStreams::start} returns at once, and leaves threads that only its callback stops. */
+    @Override
+    boolean needsStop() {
+        return super.needsStop() || hasReturned && stop != null;
     }
 
     @Override

@@ -15,6 +15,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
@@ -97,6 +98,24 @@ class ApplicationTest {
         var latch = new CountDownLatch(1);
         klamm.run(latch::await, latch::countDown).close();
         assertEquals(0, latch.getCount());
+    }
+
+    @Test
+    void aCallbackAlsoRunsOnceAfterItsTaskHasReturned() {
+        var calls = new AtomicInteger();
+        Application starter = klamm.run(() -> { }, calls::incrementAndGet);
+        starter.waitFor();
+        starter.stop();
+        starter.close();
+        assertEquals(1, calls.get());
+    }
+
+    @Test
+    void theReportHidesTheSecretsOfACommand() {
+        klamm.run(Command.of("/usr/bin/true", "--password", "a", "-Dsasl.jaas.config=b=c", "--set=API_TOKEN=d",
+                "--topic", "tokens")).waitFor();
+        String shown = "`true --password <hidden> -Dsasl.jaas.config=<hidden> --set=API_TOKEN=<hidden> --topic tokens`";
+        assertTrue(klamm.report().contains(shown), klamm::report);
     }
 
     @Test
