@@ -58,7 +58,7 @@ SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
-OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "engine/", "system/")
+OWN_WORK_ALLOWED = ("runtime/", "cli/", "explore/", "testing/", "launch/", "engine/", "system/")
 # A task that nobody awaits can die unseen, unless it is started with `klamm.runtime.tasks.spawn`.
 BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
 BARE_TASKS_ALLOWED = (

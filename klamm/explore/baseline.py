@@ -6,17 +6,14 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final
 
 from klamm.explore.behaviour import Behaviour, observe
-from klamm.explore.options import ExploreError, Options
+from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
 from klamm.explore.outputs import Expectation, Output
 from klamm.explore.run import Run, new_run
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
-_AUTO_COMMIT_S: Final = 6.5
-"""A little more than the interval at which common clients commit by default."""
 _JOBS_PER_CORE, _JOBS_MAX = 3, 8
 """A run mostly waits, for example for the next heartbeat."""
 
@@ -158,7 +155,7 @@ def _is_at_rest(run: Run, earlier: _CleanRun | None) -> bool:
     if counts and all(len(run.output.get(topic, ())) >= count for topic, count in counts.items()):
         return run.quiet_s >= quiet_s / 3
     read = [*{row["topic"] for row in run.positions} & run.options.seed.records.keys()]
-    return run.quiet_s >= (quiet_s if read and run.unread(read) == [] else max(quiet_s, _AUTO_COMMIT_S))
+    return run.quiet_s >= (quiet_s if read and run.unread(read) == [] else max(quiet_s, AUTO_COMMIT_S))
 
 
 def _last_output(run: Run) -> str:

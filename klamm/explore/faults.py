@@ -64,7 +64,7 @@ def plan(behaviour: Behaviour, engine: str, *, holds_back: bool) -> list[Fault]:
     ]
 
 
-def stall_s(behaviour: Behaviour) -> float:
+def _stall_s(behaviour: Behaviour) -> float:
     """Return how long a held write waits for the application to commit its input too early."""
     return min(behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S) if behaviour.committed else 0
 
@@ -85,7 +85,7 @@ def _at_a_write(behaviour: Behaviour, topic: str) -> Iterator[Fault]:
     )
     if behaviour.inputs:  # without an input, a restarted application has nothing from which to repeat its work
         description = f"held back {first}, and killed the application before that write was stored"
-        yield Fault("kill-before-write", topic, description, partial(_kill, write, "request", stall_s(behaviour)))
+        yield Fault("kill-before-write", topic, description, partial(_kill, write, "request", _stall_s(behaviour)))
         description = f"stored {first}, and killed the application before the response"
         yield Fault("kill-after-write", topic, description, partial(_kill, write, "response", 0))
         yield Fault("graceful-stop", topic, f"sent SIGTERM to the application during {first}", partial(_stop, write))

@@ -9,6 +9,8 @@ from klamm.control.seed import Seed
 from klamm.tuples import NamedTuple
 
 PATIENCE_S: Final = 15
+AUTO_COMMIT_S: Final = 6.5
+"""A little more than the interval at which common clients commit by default."""
 
 
 class ExploreError(RuntimeError):

@@ -784,6 +784,12 @@ if sys.platform != "win32":
     os.register_at_fork(before=_before_fork)
 
 
+def __getattr__(name: str) -> object:
+    if name == "Fault":  # earlier releases have exported it here
+        return testing.Fault
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
 def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
     """Return whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule."""
     if name == "records":

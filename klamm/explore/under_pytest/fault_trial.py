@@ -7,20 +7,19 @@ waits for output that will not come.
 from __future__ import annotations
 
 import contextlib
-import signal
-import sys
 import threading
 import traceback
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from klamm.explore import faults, verdicts
+from klamm.explore import verdicts
 from klamm.explore.findings import Evidence, Outcome, outcome_of
-from klamm.explore.options import PATIENCE_S
+from klamm.explore.options import AUTO_COMMIT_S, PATIENCE_S
 from klamm.explore.run import CRASHES_MAX, clean_up_after, positions_of
 from klamm.explore.under_pytest.trial import CleanTrial, Trial, input_counts, output_of
 from klamm.system import real_time
+from klamm.system.interrupts import MainThreadInterrupt
 from klamm.testing import ApplicationError, ClusterError
 from klamm.tuples import NamedTuple
 
@@ -58,7 +57,7 @@ class FaultTrial(Trial):
         self._last_output: list[str] = []
         self._over = threading.Event()
         self._watching: threading.Thread | None = None
-        self._former_handler: Any = None
+        self._interrupt: MainThreadInterrupt | None = None
         self.outcome: Outcome | None = None
 
     def was_reset(self, cluster: Cluster) -> None:
@@ -94,8 +93,7 @@ class FaultTrial(Trial):
         super().begin()
         if self._cluster is not None:
             self._add_rule(self._cluster)
-            if sys.platform != "win32" and threading.current_thread() is threading.main_thread():
-                self._former_handler = signal.signal(signal.SIGUSR2, self._on_signal) or signal.SIG_DFL
+            self._interrupt = MainThreadInterrupt(self._fail_test)
             self._watching = threading.Thread(
                 target=self._watch, args=[self._cluster], name="klamm-explore", daemon=True
             )
@@ -108,8 +106,8 @@ class FaultTrial(Trial):
         self._over.set()
         if self._watching is not None:
             self._watching.join()
-        if sys.platform != "win32" and self._former_handler is not None:
-            signal.signal(signal.SIGUSR2, self._former_handler)
+        if self._interrupt is not None:
+            self._interrupt.close()
         super().finish()
 
     def _add_rule(self, cluster: Cluster) -> None:
@@ -128,20 +126,21 @@ class FaultTrial(Trial):
                 if (current := (state, self._was_hit, len(self._exits))) != seen:
                     seen, changed_s = current, real_time.monotonic()
                 if self._is_lost(state) and real_time.monotonic() - changed_s > _SETTLE_S:
-                    self._interrupt()
+                    self._end_test()
             if len(self._exits) >= CRASHES_MAX:
-                self._interrupt()
+                self._end_test()
             elif real_time.monotonic() - changed_s > self._patience_s:
                 self._has_stalled = any(application.is_running for application in self._applications)
-                self._interrupt()
+                self._end_test()
 
     def _is_hit(self) -> bool:
         self._was_hit = self._was_hit or bool(self._rule and self._rule.hits)
         return self._was_hit
 
     def _kill(self, cluster: Cluster) -> None:
-        stall_s = faults.stall_s(self._behaviour) if self._strike.fault.kind == "kill-before-write" else 0
-        deadline_s = real_time.monotonic() + stall_s
+        # A test is often over before the first automatic commit, so its clean run does not show how long that takes.
+        stalls = self._strike.fault.kind == "kill-before-write" and self._behaviour.groups
+        deadline_s = real_time.monotonic() + (AUTO_COMMIT_S if stalls else 0)
         while real_time.monotonic() < deadline_s and not any(row["offset"] for row in self._state(cluster).positions):
             if self._over.wait(_POLL_S):
                 return
@@ -149,13 +148,13 @@ class FaultTrial(Trial):
             if application._is_command and application.is_running and not self._over.is_set():
                 application._kill_and_start(lambda: clean_up_after(cluster, self._behaviour.groups))
 
-    def _interrupt(self) -> None:
+    def _end_test(self) -> None:
         """End the test function, which may be in a loop of its own. This is repeated if the test goes on."""
-        if sys.platform != "win32" and self._former_handler is not None:
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR2)
+        assert self._interrupt is not None
+        self._interrupt.send()
         self._over.wait(self._patience_s)  # the test's `finally` blocks stop the application meanwhile
 
-    def _on_signal(self, number: int, frame: object) -> None:
+    def _fail_test(self) -> None:
         if not self._over.is_set():
             pytest.fail("klamm has ended this repetition of the test", pytrace=False)
 
