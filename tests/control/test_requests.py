@@ -16,7 +16,7 @@ from klamm.client.channel import response_class
 from klamm.client.wire_client import WireClient
 from klamm.control.errors import ControlError
 from klamm.control.requests import listing
-from klamm.control.requests.decoding import EntryDecoder, header_of
+from klamm.control.requests.decoding import EntryDecoder
 from klamm.engine.fault_proxy import FaultProxy
 from klamm.faults.rules import parse_rule
 from klamm.kproto.errors import ProtocolError
@@ -32,6 +32,7 @@ from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import uuid_text
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.steps import run_to_completion
+from klamm.server.network.logged_frames import header_of
 from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 from tests.control import members

@@ -3,39 +3,25 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
-from klamm.control.requests.plain_form import PlainForm, decoded
+from klamm.control.requests.plain_form import PlainForm
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.frame import RequestHeader, read_request_header
+from klamm.kproto.frame import RequestHeader
 from klamm.kproto.uuids import uuid_bytes
 from klamm.proxy.exchange import response_start
 from klamm.server.network.frame_outline import expanded
+from klamm.server.network.logged_frames import decoded, split_frames
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from klamm.control.results import LoggedRequest
     from klamm.runtime.steps import Work
     from klamm.server.network.request_log import Entry
-
-_VERSIONS_AHEAD: Final = 8
-"""By how much a request's version may exceed the newest one that klamm knows."""
-
-
-def header_of(entry: Entry) -> RequestHeader | None:
-    """Return the header that an entry's requests share, or None if it has none.
-
-    After SaslHandshake v0, a client sends its SASL messages without a header.
-    """
-    try:
-        header = read_request_header(memoryview(entry.request))
-    except ProtocolError:
-        return None
-    return header if 0 <= header.api_version <= APIS[header.api_key].high + _VERSIONS_AHEAD else None
 
 
 class EntryDecoder:
@@ -56,7 +42,7 @@ class EntryDecoder:
         response_ms, responses = None, iter(list[memoryview]())
         if entry.response_s is not None:
             response_ms = self._epoch_ms + 1000 * entry.response_s
-            responses = _frames(expanded(entry.response, entry.response_gaps))
+            responses = split_frames(expanded(entry.response, entry.response_gaps))
         next_response = next(responses, None)
         for _ in range(entry.count):
             form, correlation_id = PlainForm(self._topic_names), frames[at + 4 : at + 8]
@@ -104,14 +90,6 @@ class EntryDecoder:
         for row in request.get("forgotten_topics_data", ()):
             session.get(name(row), set()).difference_update(row["partitions"])
         return {topic: None for topic, indexes in session.items() if indexes}
-
-
-def _frames(data: memoryview) -> Iterator[memoryview]:
-    """Split bytes into frames, and yield these without their size prefixes."""
-    at = 0
-    while at < len(data):
-        begin, at = at + 4, at + 4 + int.from_bytes(data[at : at + 4])
-        yield data[begin:at]
 
 
 def _request(

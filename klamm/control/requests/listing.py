@@ -7,16 +7,17 @@ import heapq
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import repeat
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.requests.collecting import Collector, NodeLog
-from klamm.control.requests.decoding import EntryDecoder, header_of
+from klamm.control.requests.decoding import EntryDecoder
 from klamm.control.results import RequestLog
 from klamm.faults.reach import names_group
 from klamm.kproto.apis import APIS
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN
+from klamm.server.network.logged_frames import header_of
 from klamm.server.network.request_log import ring_of
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
@@ -25,7 +26,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from klamm.control.call import ControlCall
+    from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
+
+R = TypeVar("R")
 
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
 
@@ -66,14 +70,23 @@ async def requests(
     log = RequestLog()
     log.dropped = sum(each.dropped for each in logs)
     call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
-    clock = call.cluster.clock
+    await run_in_turns(call.cluster.clock, _list(logs, wanted, collector.epoch_ms(), log))
+    return log
+
+
+async def run_in_turns(clock: Clock, work: Work[R]) -> R:
+    """Run steps that wait for nothing, and pause regularly so that the event loop is not blocked."""
     pause_ms = clock.monotonic_ms() + MS_PER_TURN
-    for _ in _list(logs, wanted, collector.epoch_ms(), log):
+    while True:
+        try:
+            next(work)
+        except StopIteration as done:
+            result: R = done.value
+            return result
         if clock.monotonic_ms() >= pause_ms:
             clock.call_soon(partial((pause := Reply[None]()).resolve, None))
             await pause
             pause_ms = clock.monotonic_ms() + MS_PER_TURN
-    return log
 
 
 async def last_request_ms(call: ControlCall) -> float | None:

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import compression, errors
 from klamm.kproto.batch_header import COMPRESSION_MASK, CONTROL, HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, TRANSACTIONAL
-from klamm.kproto.codec import decode_in_steps
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Schema, Struct
 from klamm.kproto.uuids import uuid_text
 from klamm.proxy.secrets import HIDDEN, is_secret_field, is_secret_setting
 from klamm.runtime.steps import Pace
+from klamm.server.network.logged_frames import decoded
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -34,8 +34,6 @@ _PAYLOADS: Final[Mapping[str, type[Message]]] = {
     **dict.fromkeys(("assignment", "member_assignment"), ConsumerProtocolAssignment),
 }
 _TOPIC_RESOURCE, _GROUP_RESOURCE, _GROUP_KEY = 2, 32, 0
-_AT_ONCE_BYTES: Final = 4096
-"""The size up to which a message is decoded in one step."""
 _UNKNOWN_BATCH: Final = dict.fromkeys(
     (
         "base_offset", "last_offset", "count", "producer_id", "producer_epoch", "base_sequence", "transactional",
@@ -113,13 +111,6 @@ def _public_settings() -> frozenset[str]:
         *topic.TOPIC_KEYS,
     )  # fmt: skip
     return frozenset(key.name for key in keys if not key.is_sensitive and not is_secret_setting(key.name))
-
-
-def decoded(kind: type[Message], data: RecordBytes, at: int, version: int) -> Work[tuple[Message, int]]:
-    """Decode a message, in steps if it may be long. Return it with its end. Raises ProtocolError."""
-    if len(data) - at <= _AT_ONCE_BYTES:
-        return kind.decode_from(data, at, version)
-    return (yield from decode_in_steps(kind, data, at, version))
 
 
 class PlainForm:
