@@ -34,6 +34,7 @@ from klamm.runtime.steps import Scope
 from klamm.schemas.lookup import Schemas
 
 if TYPE_CHECKING:
+    from klamm.console.observations import Observations
     from klamm.console.peers import Peers
     from klamm.http.message import Handler, Request
     from klamm.runtime.network import Network
@@ -53,8 +54,9 @@ class ConsoleApi:
         network: Network,
         peers: Peers,
         registry: Handler | None,
+        observations: Observations,
     ) -> None:
-        self._registry = registry
+        self._registry, self._observations = registry, observations
         self._steps = Scope(broker.runtime.steps)
         self.cluster = cluster = Cluster(broker)
         self._schemas = Schemas(registry, broker.runtime)
@@ -82,6 +84,7 @@ class ConsoleApi:
             "/api/group": for_user(groups.describe),
             "/api/rebalances": rebalances.page,
             "/api/connections": connections.page,
+            "/api/observations": observations.page,
             "/api/transactions": for_user(transactions.outcomes),
             "/api/brokers": for_user(brokers.page),
             "/api/broker/settings": for_user(brokers.settings),
@@ -116,6 +119,7 @@ class ConsoleApi:
     def close(self) -> None:
         self._steps.close()
         self._polls.close()
+        self._observations.close()
         self.cluster.close()
 
     def __call__(self, request: Request) -> Response | Reply[Response]:

@@ -13,8 +13,10 @@ from klamm.console.remote_password import USER, RemotePassword
 from klamm.http.cors import OriginPolicy, is_loopback
 from klamm.http.message import pipeline
 from klamm.kproto.uuids import uuid_text
+from klamm.observations.own_writes import OwnWrites
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
+from klamm.system import real_time
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -66,11 +68,15 @@ class ConsoleService(HttpService):
         self._registry = registry
         schemas = None if registry is None else registry.respond
         self._api: ConsoleApi | None = None
+        self.own_writes = OwnWrites()
+        """What the `produce` control and seeds have written through this broker, for the observations."""
+        started_s = real_time.monotonic()
 
         def new_api() -> ConsoleApi:
             from klamm.console.api import ConsoleApi  # imported on the first request, to keep startup fast
+            from klamm.console.observations import Observations
 
-            return ConsoleApi(broker, network, peers, schemas)
+            return ConsoleApi(broker, network, peers, schemas, Observations(broker, peers, self.own_writes, started_s))
 
         self._new_api = new_api
         self._is_remote, self._host = is_remote, broker.config.listeners.broker[0].host

@@ -514,7 +514,8 @@ class Controls(ABC, Generic[FaultHandle]):
     def report(self, since: int | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 
-        With a `timeout` of 0, the report has only what was recorded, and lacks the causes, topics and groups.
+        With a `timeout` of 0, the report has only what was recorded, and lacks the causes, observations, topics and
+        groups.
 
         Args:
             since: Omit what happened before this time, in milliseconds since the epoch. By default, the timeline

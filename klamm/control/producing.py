@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
@@ -24,9 +24,12 @@ from klamm.schemas.record_json import PARTS, from_object, from_python
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.client.producing import Appended
+    from klamm.console.service import ConsoleService
     from klamm.control import results
     from klamm.control.call import ControlCall
     from klamm.control.declarations import TransactionState
+    from klamm.observations.facts import Write
     from klamm.schemas.lookup import Schemas
 
 _GAP_MAX: Final = 1_000_000_000
@@ -98,8 +101,17 @@ async def produce(
     name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
     call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
     broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
-    written = await call.run_on(broker, _write, broker.serving.node_id, topic, encoded, name, transaction)
+    written, placed = await call.run_on(broker, _write, broker.serving.node_id, topic, encoded, name, transaction)
+    keep_writes(call, placed)
     return {"topic": topic, "records": written, "transactional_id": name}
+
+
+def keep_writes(call: ControlCall, writes: list[Write]) -> None:
+    """Keep the result of `note_writes` for the report's observations."""
+    if writes:
+        from klamm.observations.own_writes import OwnWrites
+
+        call.cluster.singleton(OwnWrites).extend(writes)
 
 
 async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int) -> None:
@@ -221,7 +233,7 @@ def _write(
     records: Sequence[NewRecord],
     transactional_id: str,
     state: TransactionState | None,
-) -> Work[list[results.WrittenRecord]]:
+) -> Work[tuple[list[results.WrittenRecord], list[Write]]]:
     transaction = None
     if transactional_id:  # an open transaction stays open for as long as the cluster allows
         timeout_ms = int((yield from context.run(_broker_settings(node_id)))[_TIMEOUT_MAX])
@@ -240,7 +252,21 @@ def _write(
         yield from context.run(transactions.end(transaction, is_commit=state == "committed" and is_complete))
     if not is_complete:
         raise _refusal(topic, outcomes, 0 if transaction else len(written))
-    return written
+    return written, note_writes(context, topic, records, outcomes)
+
+
+def note_writes(
+    context: NodeContext, topic: str, records: Sequence[NewRecord], outcomes: Sequence[Appended | KafkaError]
+) -> list[Write]:
+    """Tell this broker's console which records klamm has placed by their key, and return them for the report."""
+    if not any(record.key for record in records):
+        return []
+    from klamm.observations.own_writes import placed_by_key  # imported here, because startup imports this module
+
+    writes = placed_by_key(topic, records, outcomes)
+    if "console" in context.services:
+        cast("ConsoleService", context.services["console"]).own_writes.extend(writes)
+    return writes
 
 
 def _refusal(topic: str, outcomes: Iterable[object], written_count: int) -> ControlError:

@@ -254,10 +254,18 @@ class GroupSummary(GroupOffsets):
     members: int
 
 
+class Observation(TypedDict):
+    """A mistake that the clients' requests show. `text` says what has happened, and what usually fixes it."""
+
+    kind: Literal["producer-per-message", "commit-too-low", "resume-too-high", "key-in-two-partitions"]
+    text: str
+
+
 class Report(TypedDict):
     """What the cluster knows about a failed test. `text` has all of it, formatted for people."""
 
     causes: list[str]
+    observations: list[Observation]
     timeline: list[TimelineEntry]
     topics: list[TopicSummary]
     groups: list[GroupSummary]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from klamm.client import offsets
@@ -14,13 +14,16 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.producing import Rows, encode_rows
+from klamm.control.producing import Rows, encode_rows, keep_writes, note_writes
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topics import DeletedTopics, create
 from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work, waited
+
+if TYPE_CHECKING:
+    from klamm.observations.facts import Write
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +42,8 @@ async def create_seed(seed: Seed, call: ControlCall) -> None:
     for subject, body in seed.schemas:
         await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
-        await call.retry(lambda: call.run_on_any_broker(_produce, name, records))  # noqa: B023
+        placed = await call.retry(lambda: call.run_on_any_broker(_produce, name, records))  # noqa: B023
+        keep_writes(call, placed)
 
 
 async def _create(call: ControlCall, topic: NewTopic) -> None:
@@ -86,10 +90,10 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
+def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[Write]]:
     partitions = yield from context.run(partitions_of([name]))
     if any(end.offset for end in (yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
-        return
+        return []
     records = yield from encode_rows(context, name, Rows(declared))
     for record in records:
         if record.partition is not None and (name, record.partition) not in partitions:
@@ -98,3 +102,4 @@ def _produce(context: NodeContext, name: str, declared: Sequence[NewRecord | dic
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
+    return note_writes(context, name, records, results)

@@ -86,7 +86,7 @@ class NodePlan(NamedTuple):
     holds_clients: bool = False
     """Whether the broker pauses client requests until the controls resume them, for example after seeding."""
     logs_requests: bool = False
-    """Whether the broker records its clients' requests for the `requests` control."""
+    """Whether the broker records its clients' requests, for the controls and the console's observations."""
     has_scram_users: bool = False
     cluster_dir: str | None = None
 

@@ -70,7 +70,8 @@ class Runner:
             self._resources.push_async_callback(issuer.close)
             self.preset = self.preset._replace(token_url=issuer.url)
         self._resources.enter_context(self.plan.open_directory())
-        for node in self.nodes if self._has_controls else ():
+        has_console = self.plan.spec.console is not False or self.plan.spec.http is not False
+        for node in self.nodes if self._has_controls or has_console else ():
             node.plan = node.plan._replace(logs_requests=True)
         starts = [asyncio.ensure_future(node.start()) for node in self.nodes]
         try:

@@ -1,5 +1,5 @@
 // Uses each feature of the console once. Prints a line of JSON for each. Saves a screenshot if it fails, or with `looks`.
-// A line with `do` asks the caller for a step of a transactional producer.
+// A line with `do` asks the caller for a step of a transactional producer, and one with `mistake` for a producer per message.
 // node features.js CONSOLE-URL CHROMIUM FOLDER [looks]
 
 const http = require("node:http");
@@ -256,6 +256,14 @@ const features = {
     await button(page, "Delete it?").click();
     await row.waitFor({ state: "detached" });
     assert.deepEqual((await get("acls")).acls.map((acl) => acl.operation), ["READ"]);
+  },
+  async "observations: hidden until a client makes a mistake"(page, see) {
+    await page.goto(`${console_}topics`);
+    await see("doubles");
+    const section = page.getByRole("region", { name: "Observations" });
+    assert.deepEqual([await get("observations"), await section.count()], [{ observations: [] }, 0]);
+    console.log(JSON.stringify({ mistake: HTML }));
+    await section.getByText(`10 producers of client ${HTML} have connected`).waitFor();
   },
   async "empty: with two clicks"(page, see) {
     await page.goto(`${console_}topic?name=orders`);

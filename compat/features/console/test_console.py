@@ -84,6 +84,13 @@ def transact(producer: Producer, step: str) -> None:
     producer.flush(60)
 
 
+def send_with_new_producers(bootstrap: str, client_id: str) -> None:
+    for _ in range(10):
+        producer = Producer({"bootstrap.servers": bootstrap, "client.id": client_id})
+        producer.produce("doubles", b"value")
+        producer.flush(60)
+
+
 @pytest.mark.needs("node", "npm", "chromium")
 @pytest.mark.timeout(600)
 def test_features(tmp_path: Path) -> None:
@@ -100,10 +107,12 @@ def test_features(tmp_path: Path) -> None:
             for line in map(json.loads, browser.stdout or ()):
                 if "do" in line:
                     transact(producer, line["do"])
+                elif "mistake" in line:
+                    send_with_new_producers(ready["bootstrap_servers"], line["mistake"])
                 else:
                     results.append(line)
         producer.close()
     print(*results, sep="\n")
     assert browser.returncode == 0
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 23
+    assert len(results) == 24

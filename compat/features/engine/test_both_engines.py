@@ -19,6 +19,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError
+from tests.observations.clients import kinds, make_all_mistakes
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
 SEED = '[[topics]]\nname = "prices"\nrecords = [{ key = "tea", value = "2" }]\n'
@@ -55,6 +56,10 @@ def send(config, topic, *values, **more):
 
 def values(cluster, topic):
     return sorted(record.value for record in cluster.records(topic))
+
+
+def test_observations(cluster):
+    assert make_all_mistakes(cluster) == kinds(cluster)
 
 
 def test_arranging_and_asserting(cluster):

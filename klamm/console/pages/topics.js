@@ -2,6 +2,7 @@
 
 import { address, api, change, go, send, useLive } from "./api.js";
 import { number, rate, size } from "./format.js";
+import { Observations } from "./observations.js";
 import { Ago, Check, CopyAs, Dialog, Empty, Link, Pager, Problem, Search, Sortable, Sparkline } from "./parts.js";
 import { forTopics } from "./snippets.js";
 import { html, useRef, useState } from "./vendor/preact-htm.js";
@@ -45,6 +46,7 @@ export function TopicsPage({ parameters, cluster }) {
         <button class="main" onClick=${() => set({ create: 1 })}>New topic</button>
       </div>
     </header>
+    <${Observations} />
     <div class="bar">
       <${Search} value=${search} placeholder="Find a topic" onChange=${(text) => set({ search: text })} />
       <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>

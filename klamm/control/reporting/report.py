@@ -46,6 +46,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     errors = [row for row in recorded["errors"] if not _is_normal(row, injected)]
     result: results.Report = {
         "causes": [],
+        "observations": [],
         "timeline": [{"time": each.time, "kind": each.kind, "text": each.text} for each in entries],
         "topics": [],
         "groups": [],
@@ -65,8 +66,9 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
 
 
 async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) -> bool:
-    """Add the topics, groups and causes to a report. Returns whether a client has sent a request after `since_ms`."""
+    """Add the topics, groups, causes and observations. Returns whether a client has sent a request after `since_ms`."""
     from klamm.control.reporting.causes import Diagnosis
+    from klamm.control.reporting.observing import observations
     from klamm.control.reporting.overview import LastFailure, limited_step, take_overview
     from klamm.control.requests.listing import last_request_ms
 
@@ -91,6 +93,9 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
         if not is_before_reset:
             await diagnosis.check_requests(has_requests=has_requests)
     result["causes"] = diagnosis.causes
+    if has_requests:
+        async with limited_step(call):
+            result["observations"] = await observations(call, since_ms)
     return has_requests
 
 
@@ -121,6 +126,7 @@ def _lines(result: results.Report, error_count: int, warning_count: int) -> Iter
     timeline, faults = result["timeline"], result["faults"]
     sections: list[tuple[str, list[str], int]] = [
         ("likely causes", [f"- {cause}" for cause in result["causes"]], 0),
+        ("observations", [f"- {each['text']}" for each in result["observations"]], 0),
         (
             "timeline of controls, faults and events of groups",
             [*map(_line, timeline[-_TIMELINE_SHOWN:])],

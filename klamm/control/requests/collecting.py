@@ -59,6 +59,8 @@ class Collector:
         self._moving = asyncio.Lock()
         """Held while entries move from a child process, so that a reader sees each entry exactly once."""
         self._epoch_ms = _epoch_ms()
+        self.stopped_s = 0.0
+        """When a control has last stopped or killed a broker, on the recorders' clock."""
 
     def epoch_ms(self) -> float:
         """Return the wall time at which the recorders' clock was 0.
@@ -105,6 +107,7 @@ class Collector:
 
     async def save(self, node: ControlledNode) -> None:
         """Move the log of a broker in a child process to this process. Raises KafkaError if the child has exited."""
+        self.stopped_s = real_time.monotonic()
         if not isinstance(saved := self._recorder(node), _Saved):
             return
         async with self._moving:

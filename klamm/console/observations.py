@@ -1,0 +1,66 @@
+"""The observations about the clients of all brokers. The rules are in `klamm/observations/`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.observations.extraction import BrokerLog, extract
+from klamm.observations.facts import Facts, merged
+from klamm.observations.rules import observe
+from klamm.server.cluster_client import ClusterClient
+from klamm.system import real_time
+
+if TYPE_CHECKING:
+    from klamm.console.parameters import Parameters
+    from klamm.console.peers import Peers
+    from klamm.observations.facts import Observation
+    from klamm.observations.own_writes import OwnWrites
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+
+_CLIENT_ID: Final = "klamm-node-console"
+"""A node's client id, so that a page that is merely open does not use up the hits of fault rules."""
+_TIMEOUT_MS: Final = 10_000
+_KEPT_FACTOR: Final = 10
+"""A result is reused for this many times as long as it took, which limits the load on a busy broker."""
+
+
+class Observations:
+    """`started_s` is when this broker started. It may have lost the requests of an earlier run."""
+
+    def __init__(self, broker: Broker, peers: Peers, own_writes: OwnWrites, started_s: float) -> None:
+        self._broker, self._peers, self._own_writes, self._started_s = broker, peers, own_writes, started_s
+        self._client = ClusterClient(broker, _CLIENT_ID, _TIMEOUT_MS)
+        self._kept: dict[object, tuple[float, list[Observation]]] = {}
+        """Each user's last result, with its expiry. Users have their own, because a text can show a record's key."""
+
+    def page(self, parameters: Parameters) -> Work[dict[str, Any]]:
+        """List the observations. With `local`, return this broker's facts for another broker's console instead."""
+        now_s, user = real_time.monotonic(), parameters.request.principal
+        if parameters.flag("local"):
+            return vars((yield from self._local_facts(now_s)))
+        self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > now_s}
+        if user in self._kept:
+            return {"observations": self._kept[user][1]}
+        parts = [(yield from self._local_facts(now_s))]
+        for other in (yield from self._peers.ask("/api/observations", "")):
+            parts.append(Facts.from_json(other))
+            yield
+        if len(parts) < len(self._broker.metadata.image.cluster.brokers):
+            parts.append(Facts(real_time.monotonic()))  # the fetches and commits at the other brokers are unknown
+        observations = yield from self._client.for_user(parameters.request).run(observe(merged(parts), now_s))
+        self._kept[user] = now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), observations
+        return {"observations": observations}
+
+    def close(self) -> None:
+        self._client.close()
+
+    def _local_facts(self, now_s: float) -> Work[Facts]:
+        if (recorder := self._broker.listeners.recorder) is None:
+            return Facts(now_s)
+        rings = [[entry for block in ring.blocks for entry in block.entries] for ring in recorder.rings]
+        has_dropped = [ring.dropped > 0 for ring in recorder.rings]
+        log = BrokerLog(self._broker.node_id, rings, has_dropped, recorder.topic_names())
+        facts = yield from extract(log, self._started_s, now_s)
+        facts.writes += self._own_writes
+        return facts

@@ -1,0 +1,13 @@
+// Mistakes of applications that their requests show. The section is hidden while there are none.
+
+import { api, useLive } from "./api.js";
+import { html } from "./vendor/preact-htm.js";
+
+export function Observations() {
+  const [[page]] = useLive([api("observations")]);
+  if (!page?.observations?.length) return null;
+  return html`<section class="notice observations" aria-label="Observations">
+    <h2>Observations</h2>
+    <ul>${page.observations.map(({ text }) => html`<li>${text}</li>`)}</ul>
+  </section>`;
+}

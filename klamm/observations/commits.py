@@ -1,0 +1,197 @@
+"""Finds groups that commit the offset of the record that they have processed, instead of the next offset.
+
+A correct consumer also commits the offset of a partition's last record: just before it processes that record. So one
+such commit proves nothing. The rule needs a group that rests there in all its partitions, and a sign of a habit.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from klamm.client.groups import committed_offsets
+from klamm.kproto.errors import KafkaError
+from klamm.observations.facts import Observation, shown_client
+from klamm.observations.stored_records import stored_records
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from klamm.client.operation import Operation
+    from klamm.kproto.request import TopicPartition
+    from klamm.observations.facts import Facts, Offset, Read
+
+_RESTING_S: Final = 6.0
+"""How long a consumer must go on fetching after its last commit. Most clients commit automatically every 5 s."""
+_SETTLED_S: Final = 1.0
+"""The age that the last commit needs if the consumer commits after each record."""
+_HABIT_MIN: Final = 3
+_TRAILING_MAX: Final = 100
+"""The number of offsets after the last record that may belong to markers, aborted records and gaps."""
+
+
+class Progress(NamedTuple):
+    """What a group's clients have of a partition after a fetch.
+
+    `start` is where the latest consumer began to read, or -1. `received` follows the last record that it has received.
+    """
+
+    time_s: float
+    start: int
+    received: int
+    log_end: int
+    read: Read
+
+
+class Commit(NamedTuple):
+    """A commit, with the progress at its time. `progress` is None if the log has no earlier fetch."""
+
+    sent: Offset
+    progress: Progress | None
+
+    @property
+    def is_at_start(self) -> bool:
+        """Whether it has the offset of the first record that the consumer has received."""
+        return self.progress is not None and self.progress.start == self.sent.offset < self.progress.received
+
+    @property
+    def is_at_last(self) -> bool:
+        """Whether the consumer has received the whole partition, and has committed the last offset in it."""
+        return self.progress is not None and self.sent.offset + 1 == self.progress.received == self.progress.log_end
+
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether it follows all the records that the consumer has received, which proves that it adds 1."""
+        progress = self.progress
+        return progress is not None and self.sent.offset >= max(progress.received, progress.log_end, progress.start + 1)
+
+
+GroupCommits = dict["TopicPartition", list[Commit]]
+
+
+def commits_by_group(facts: Facts) -> Operation[dict[str, GroupCommits]]:
+    """Return the commits of each group and partition, oldest first."""
+    clients = defaultdict[str, set[str]](set)
+    reads: defaultdict[TopicPartition, list[Read]] = defaultdict(list)
+    for sent in facts.commits:
+        clients[sent.group].add(sent.client)
+    for membership in facts.memberships:  # a transactional commit has the producer's client id, not the consumer's
+        clients[membership.group].add(membership.client)
+    for read in facts.reads:
+        reads[read.topic, read.partition].append(read)
+    groups = defaultdict[str, GroupCommits](dict)
+    histories: dict[tuple[str, TopicPartition], list[Progress]] = {}
+    for sent in facts.commits:
+        partition = sent.topic, sent.partition
+        if (history := histories.get((sent.group, partition))) is None:
+            history = histories[sent.group, partition] = yield from _history(reads[partition], clients[sent.group])
+        known = bisect_right(history, sent.time_s, key=lambda progress: progress.time_s)
+        groups[sent.group].setdefault(partition, []).append(Commit(sent, history[known - 1] if known else None))
+        yield
+    return groups
+
+
+def _history(reads: Sequence[Read], clients: Collection[str]) -> Operation[list[Progress]]:
+    history: list[Progress] = []
+    start = log_end = -1
+    for read in reads:
+        if read.client in clients:
+            start = read.offset if read.is_first else start
+            history.append(Progress(read.time_s, start, read.offset, log_end, read))
+            if read.end > read.offset or read.log_end >= 0:
+                log_end = read.log_end
+                history.append(Progress(read.response_s, start, read.end, log_end, read))
+        yield
+    return sorted(history, key=lambda progress: progress.time_s)
+
+
+def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float) -> Operation[list[Observation]]:
+    observations = []
+    for group, partitions in groups.items():
+        yield
+        last = [commits[-1] for commits in partitions.values()]
+        members = {commit.sent.member for commit in last}
+        if any(each.is_caught_up and each.sent.member in members for own in partitions.values() for each in own):
+            continue
+        if any(map(commits_each_record, partitions.values())):
+            is_resting = now_s - max(commit.sent.time_s for commit in last) >= _SETTLED_S or _rests(facts, last)
+        else:
+            is_resting = (len(last) > 1 or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
+        has_advanced = any(not each.is_at_start for own in partitions.values() for each in own)
+        if is_resting and has_advanced and (yield from _are_last_records(group, last)):
+            observations.append(_observation(last))
+    return observations
+
+
+def commits_each_record(commits: Sequence[Commit]) -> bool:
+    """Return whether a consumer has committed the offsets of its first records, such as 0, 1, 2 instead of 1, 2, 3."""
+    changes = _changes(commits)
+    return any(
+        first.is_at_start
+        and [each.sent.offset - first.sent.offset for each in changes[at : at + _HABIT_MIN]] == [*range(_HABIT_MIN)]
+        for at, first in enumerate(changes)
+    )
+
+
+def _has_habit(commits: Sequence[Commit]) -> bool:
+    """Return whether the commits of a single partition show that the last one is no accident.
+
+    Either several batches in a row each got the offset of their last record, or a later member has received the last
+    record again, and has committed its offset again.
+    """
+    latest, last = _changes(commits)[-_HABIT_MIN:], commits[-1]
+    if len(latest) == _HABIT_MIN and all(each.is_at_last for each in latest):
+        return all(later.sent.offset > earlier.sent.offset + 1 for earlier, later in pairwise(latest))
+    return last.is_at_start and not latest[-1].is_at_start and latest[-1].is_at_last
+
+
+def _changes(commits: Sequence[Commit]) -> list[Commit]:
+    """Return the commits without those that repeat the previous offset."""
+    return [commits[0], *(later for earlier, later in pairwise(commits) if later.sent.offset != earlier.sent.offset)]
+
+
+def _rests(facts: Facts, last: Sequence[Commit]) -> bool:
+    """Return whether each commit's member has left the group or has long been idle. A killed one has done neither."""
+    left = {(each.group, each.member) for each in facts.memberships if each.has_left}
+    return all(
+        (sent.group, sent.member) in left
+        or (progress is not None and progress.read.active_s >= sent.time_s + _RESTING_S)
+        for sent, progress in last
+    )
+
+
+def _are_last_records(group: str, last: Sequence[Commit]) -> Operation[bool]:
+    """Return whether the commits are still in effect, and each has the offset of a received last record."""
+    for sent, progress in last:
+        if progress is None or not sent.offset < progress.log_end <= min(
+            progress.received, sent.offset + _TRAILING_MAX
+        ):
+            return False
+    try:
+        current = yield from committed_offsets(group)
+    except KafkaError:
+        return False
+    for sent, progress in last:
+        partition = sent.topic, sent.partition
+        if progress is None or partition not in current or current[partition].offset != sent.offset:
+            return False
+        is_committed = progress.read.is_committed
+        records = yield from stored_records(partition, sent.offset, progress.log_end, 2, is_committed=is_committed)
+        if [record.offset for record in records] != [sent.offset]:
+            return False
+    return True
+
+
+def _observation(last: Sequence[Commit]) -> Observation:
+    sent = min((commit.sent for commit in last), key=lambda sent: (sent.topic, sent.partition))
+    others = f", and likewise in {len(last) - 1} more partition{'s' * (len(last) > 2)}" * (len(last) > 1)
+    return Observation(
+        kind="commit-too-low",
+        text=f"Group {sent.group} ({shown_client(sent.client)}) has received the last record of "
+        f"{sent.topic}-{sent.partition}, at offset {sent.offset}, and has committed {sent.offset} instead of "
+        f"{sent.offset + 1}{others}, so it gets that record again after each restart. "
+        "Commit the offset of the processed record plus 1.",
+    )

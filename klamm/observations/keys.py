@@ -1,0 +1,152 @@
+"""Finds keys that are in two partitions because two clients hash keys differently."""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from itertools import combinations
+from typing import TYPE_CHECKING, Final
+
+from klamm.client.murmur2 import murmur2
+from klamm.client.routing import find_topic
+from klamm.kproto.errors import KafkaError
+from klamm.observations.facts import Observation, producer_name, shown_client
+from klamm.observations.stored_records import stored_records
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from klamm.client.operation import Operation
+    from klamm.observations.facts import Facts, Write
+
+_RECORDS_MAX: Final = 200
+"""The number of records that are read for each client and partition."""
+_READS_MAX: Final = 200
+"""The number of such reads for all topics together."""
+_KEY_BYTES_MAX: Final = 1024
+_SHOWN_MAX: Final = 60
+_JAVA: Final = "murmur2, as in Java"
+
+
+def _fnv1a(key: bytes) -> int:
+    """Return the absolute value of the key's signed FNV-1a hash, as sarama uses it."""
+    value = 0x811C9DC5
+    for byte in key:
+        value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF
+    return min(value, 2**32 - value)
+
+
+_HASHES: Final[Mapping[str, Callable[[bytes], int]]] = {
+    _JAVA: lambda key: murmur2(key) & 0x7FFFFFFF,
+    "CRC32, as in librdkafka": zlib.crc32,
+    "FNV-1a, as in sarama": _fnv1a,
+}
+
+
+class _Writer(NamedTuple):
+    """A client whose keys are all where the hash function `hash_name` puts them. `client` is None for klamm."""
+
+    client: str | None
+    hash_name: str
+    places: dict[bytes, int]
+
+    def describe(self, key: bytes) -> str:
+        name = "klamm's produce control or seed" if self.client is None else shown_client(self.client)
+        return f"in partition {self.places[key]} from {name} ({self.hash_name})"
+
+
+def keys_in_two_partitions(facts: Facts) -> Operation[list[Observation]]:
+    topics: defaultdict[str, dict[str | None, dict[int, list[Write]]]] = defaultdict(dict)
+    logged = {(write.topic, write.partition, write.offset) for write in facts.writes if write.client is not None}
+    for write in facts.writes:
+        if write.offset >= 0 and (
+            write.client is not None or (write.topic, write.partition, write.offset) not in logged
+        ):
+            client = write.client and producer_name(write.client)
+            topics[write.topic].setdefault(client, {}).setdefault(write.partition, []).append(write)
+        yield
+    observations, reads_left = [], _READS_MAX
+    for topic, clients in topics.items():
+        if len(clients) < 2 or len({index for partitions in clients.values() for index in partitions}) < 2:
+            continue
+        try:
+            count = len((yield from find_topic(topic)).leaders)
+        except KafkaError:
+            continue
+        writers = []
+        for client, partitions in clients.items():
+            chosen = sorted(partitions.items())[: reads_left // 2]
+            reads_left -= len(chosen)
+            if (writer := (yield from _writer(client, [writes for _, writes in chosen], count))) is not None:
+                writers.append(writer)
+        for one, other in combinations(writers, 2):
+            keys = [key for key, index in one.places.items() if other.places.get(key, index) != index]
+            if (
+                keys
+                and not (yield from _may_predate_growth(facts, topic, count, one, other))
+                and not (yield from _may_predate_growth(facts, topic, count, other, one))
+            ):
+                observations.append(_observation(topic, min(keys), one, other))
+                break
+            yield
+    return observations
+
+
+def _writer(client: str | None, partitions: Sequence[list[Write]], count: int) -> Operation[_Writer | None]:
+    """Read a client's keys. Returns None if no known hash function explains them, as with explicit partitions."""
+    names, places = [_JAVA] if client is None else list(_HASHES), dict[bytes, int]()
+    for writes in partitions:
+        for key in (yield from _keys(writes)):
+            index = places[key] = writes[0].partition
+            if not (names := [name for name in names if _HASHES[name](key) % count == index]):
+                return None
+            yield
+    return _Writer(client, names[0], places)
+
+
+def _keys(writes: list[Write]) -> Operation[set[bytes]]:
+    """Return the first keys of one client's writes to a partition.
+
+    The timestamps show whether the log still has these records, and not those of a recreated or restored topic.
+    """
+    partition, start = (writes[0].topic, writes[0].partition), min(write.offset for write in writes)
+    end = max(write.offset + write.records for write in writes)
+    records = {record.offset: record for record in (yield from stored_records(partition, start, end, _RECORDS_MAX))}
+    keys = set[bytes]()
+    for write in writes:
+        if write.offset in records and records[write.offset].timestamp == write.timestamp_ms:
+            for offset in range(write.offset, write.offset + min(write.records, _RECORDS_MAX)):
+                if offset in records and (key := records[offset].key) and len(key) <= _KEY_BYTES_MAX:
+                    keys.add(bytes(key))
+        yield
+    return keys
+
+
+def _may_predate_growth(facts: Facts, topic: str, count: int, writer: _Writer, other: _Writer) -> Operation[bool]:
+    """Return whether `writer` may use the other's hash function, and has written to fewer partitions."""
+    if writer.client is None:
+        return False
+    seen = {
+        each.partitions
+        for each in facts.partition_counts
+        if each.topic == topic and producer_name(each.client) == writer.client
+    }
+    hashes = []
+    for key, index in writer.places.items():
+        hashes.append((_HASHES[other.hash_name](key), index))
+        yield
+    for earlier in seen or range(1, count):
+        if all(value % earlier == index for value, index in hashes):
+            return True
+        yield
+    return False
+
+
+def _observation(topic: str, key: bytes, one: _Writer, other: _Writer) -> Observation:
+    shown = repr(key[:_SHOWN_MAX].decode(errors="backslashreplace")) + "..." * (len(key) > _SHOWN_MAX)
+    return Observation(
+        kind="key-in-two-partitions",
+        text=f"Key {shown} of topic {topic} is {one.describe(key)}, and {other.describe(key)}, so its records have no "
+        "order. Use one partitioner in all clients, such as partitioner=murmur2_random in librdkafka.",
+    )

@@ -1,0 +1,35 @@
+"""Describes the records that the `produce` control and seeds write, because the request log has only clients."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto.errors import KafkaError
+from klamm.observations.facts import Write
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from klamm.client.producing import Appended, NewRecord
+
+_KEPT: Final = 1000
+"""The number of records that are described for each call, and the number of writes that are kept."""
+
+
+class OwnWrites(deque[Write]):
+    """klamm's latest writes. They can be out of date, for example after a reset, so compare them with the log."""
+
+    def __init__(self) -> None:
+        super().__init__(maxlen=_KEPT)
+
+
+def placed_by_key(topic: str, records: Sequence[NewRecord], outcomes: Sequence[Appended | KafkaError]) -> list[Write]:
+    """Return the writes of the records whose partition klamm has chosen by their key."""
+    runs: dict[tuple[int, int], Write] = {}  # by partition and next offset
+    for record, outcome in zip(records[:_KEPT], outcomes, strict=False):
+        if record.key and record.partition is None and not isinstance(outcome, KafkaError):
+            index, offset = outcome.partition, outcome.offset
+            run = runs.pop((index, offset), None) or Write(0.0, None, topic, index, offset, 0, outcome.timestamp_ms)
+            runs[index, offset + 1] = run._replace(records=run.records + 1)
+    return list(runs.values())

@@ -1,0 +1,78 @@
+"""The observations in the report and in the console, on different clusters and with an incomplete request log."""
+
+from compat.harness.waiting import wait_until
+from klamm.server.network import request_log
+from klamm.testing import Cluster
+from tests.console.running import Console, running
+from tests.observations.clients import (
+    KEYS,
+    commit,
+    consumer,
+    fill,
+    kinds,
+    make_all_mistakes,
+    new_producer,
+    send,
+    take,
+)  # fmt: skip
+
+
+def in_console(console):
+    return console.get("observations")["observations"]
+
+
+def test_the_console_shows_what_the_report_has_without_using_up_faults(cluster):
+    console = Console({"console": cluster.console_url})
+    expected = make_all_mistakes(cluster)
+    assert kinds(cluster) == expected
+    with cluster.fault("count", api="Fetch"):
+        assert in_console(console) == cluster.report()["observations"]
+        assert cluster.report()["faults"][0]["hits"] == 0
+        with consumer(cluster, "mails", group_id="other") as client:
+            take(client, 1)
+    cluster.reset()
+    assert kinds(cluster) == []
+    wait_until(lambda: in_console(console) == [], "the console has forgotten them")
+
+
+def test_three_brokers_in_child_processes():
+    with Cluster(brokers=3, console=True, process=True) as cluster:
+        expected = make_all_mistakes(cluster)
+        cluster.create_topic("spread", partitions=3)
+        for _ in range(4):  # restarts of an application that connects to each broker for one record
+            producer = new_producer(cluster)
+            for index in range(3):
+                send(producer, "spread", partition=index)
+        assert kinds(cluster) == expected
+        for node in cluster.nodes.values():
+            assert in_console(Console({"console": node.urls["console"]})) == cluster.report()["observations"]
+
+
+def test_a_console_without_controls(tmp_path):
+    seed = tmp_path / "seed.toml"
+    rows = ", ".join(f'{{ key = "{key}", value = "v" }}' for key in KEYS)
+    seed.write_text(f'[[topics]]\nname = "keyed"\npartitions = 3\nrecords = [{rows}]\n')
+    with running(tmp_path, "--seed", str(seed)) as console:
+        assert in_console(console) == []
+        console.bootstrap_servers = console.ready["bootstrap_servers"]
+        send(new_producer(console), "keyed", KEYS)
+        wait_until(lambda: [each["kind"] for each in in_console(console)] == ["key-in-two-partitions"], "it is shown")
+
+
+def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):
+    """The log still has the consumer's OffsetFetch, but not its first fetch."""
+    monkeypatch.setattr(request_log, "RING_BYTES", 32_000)
+    monkeypatch.setattr(request_log, "_BLOCK_BYTES", 2000)
+    with Cluster(topics=["one"], process=False) as cluster:
+        fill(cluster, "one", 2)
+        cluster.seek("billing", "one", to=1)
+        with consumer(cluster, "one", fetch_wait_max_ms=1, reconnect_backoff_ms=1) as client:
+            (record,) = take(client, 1)
+            wait_until(lambda: cluster.requests("Fetch").dropped, "the first fetch is evicted")
+            with cluster.fault("lose_request", api="Fetch", times=1):
+                first = cluster.requests("Fetch")[0]["connection"]
+                wait_until(lambda: cluster.requests("Fetch")[0]["connection"] != first, "its connection is evicted")
+                assert cluster.requests("OffsetFetch")
+                assert kinds(cluster) == []
+            commit(client, record, 1)
+        assert kinds(cluster) == []
