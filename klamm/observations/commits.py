@@ -119,7 +119,8 @@ def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float)
         if any(map(commits_each_record, partitions.values())):
             is_resting = now_s - max(commit.sent.time_s for commit in last) >= _SETTLED_S or _rests(facts, last)
         else:
-            is_resting = (len(last) > 1 or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
+            is_widespread = len(last) > 1 and not any(_counts_up(commits, 1, 2) for commits in partitions.values())
+            is_resting = (is_widespread or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
         has_advanced = any(not each.is_at_start for own in partitions.values() for each in own)
         if is_resting and has_advanced and (yield from _are_last_records(group, last)):
             observations.append(_observation(last))
@@ -128,11 +129,17 @@ def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float)
 
 def commits_each_record(commits: Sequence[Commit]) -> bool:
     """Return whether a consumer has committed the offsets of its first records, such as 0, 1, 2 instead of 1, 2, 3."""
+    return _counts_up(commits, 0, _HABIT_MIN)
+
+
+def _counts_up(commits: Sequence[Commit], shift: int, count: int) -> bool:
+    """Return whether a consumer has committed the offsets of its first `count` records, each plus `shift`."""
     changes = _changes(commits)
     return any(
-        first.is_at_start
-        and [each.sent.offset - first.sent.offset for each in changes[at : at + _HABIT_MIN]] == [*range(_HABIT_MIN)]
-        for at, first in enumerate(changes)
+        progress is not None
+        and 0 <= progress.start < progress.received
+        and [each.sent.offset - progress.start - shift for each in changes[at : at + count]] == [*range(count)]
+        for at, (_, progress) in enumerate(changes)
     )
 
 

@@ -1,6 +1,7 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
 from compat.harness.waiting import wait_until
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import request_log
 from klamm.testing import Cluster
 from tests.console.running import Console, running
@@ -48,15 +49,25 @@ def test_three_brokers_in_child_processes():
             assert in_console(Console({"console": node.urls["console"]})) == cluster.report()["observations"]
 
 
-def test_a_console_without_controls(tmp_path):
+def test_a_console_without_controls_shows_keys_only_to_readers(tmp_path):
     seed = tmp_path / "seed.toml"
     rows = ", ".join(f'{{ key = "{key}", value = "v" }}' for key in KEYS)
     seed.write_text(f'[[topics]]\nname = "keyed"\npartitions = 3\nrecords = [{rows}]\n')
-    with running(tmp_path, "--seed", str(seed)) as console:
+    settings = [f"authorizer.class.name={STANDARD_AUTHORIZER}", "allow.everyone.if.no.acl.found=true"]
+    with running(tmp_path, "--seed", str(seed), *(f"--override={each}" for each in settings)) as console:
         assert in_console(console) == []
         console.bootstrap_servers = console.ready["bootstrap_servers"]
         send(new_producer(console), "keyed", KEYS)
         wait_until(lambda: [each["kind"] for each in in_console(console)] == ["key-in-two-partitions"], "it is shown")
+        rule = {
+            "resource_type": "TOPIC",
+            "name": "keyed",
+            "pattern_type": "LITERAL",
+            "principal": "User:*",
+            "host": "*",
+        }
+        console.post("acls", acls=[rule | {"operation": "DESCRIBE", "permission": "ALLOW"}])
+        wait_until(lambda: in_console(console) == [], "it is hidden")
 
 
 def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):

@@ -90,7 +90,7 @@ def test_a_later_member_gets_the_last_record_again(cluster, plus):
     assert kinds(cluster) == ([] if plus else LOW)
 
 
-@pytest.mark.parametrize("processed", [(3, 2, 2), (2, 2, 1)])
+@pytest.mark.parametrize("processed", [(3, 2, 2), (2, 2, 1), (2, 2, 2)])
 def test_a_consumer_that_stops_midway(cluster, processed):
     fill(cluster, "three", 3, 3)
     with consumer(cluster, "three") as client:
@@ -102,10 +102,10 @@ def test_a_consumer_that_stops_midway(cluster, processed):
 
 def test_a_member_that_has_caught_up_before(cluster):
     with consumer(cluster, "three") as client:
-        for count in (1, 2):
+        for count in (2, 2):
             fill(cluster, "three", count, 3)
             for record in take(client, 3 * count):
-                if record.offset() < 2:
+                if record.offset() in (1, 2):
                     commit(client, record, 1)
     assert kinds(cluster) == []
 

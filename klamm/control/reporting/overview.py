@@ -120,10 +120,10 @@ async def remember_failure(cluster: ControlledCluster) -> None:
 
 
 @contextlib.asynccontextmanager
-async def limited_step(call: ControlCall) -> AsyncIterator[None]:
+async def limited_step(call: ControlCall, limit_s: float = _STEP_S) -> AsyncIterator[None]:
     """Limit the time of a step, and ignore its failure: a broken cluster needs a report most of all."""
     with contextlib.suppress(TimeoutError, KafkaError, ControlError, NotYet):
-        async with asyncio.timeout(min(_STEP_S * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
+        async with asyncio.timeout(min(limit_s * call.cluster.slowness, max(call.remaining_ms / 1000, 0))):
             yield
 
 

@@ -18,6 +18,8 @@ _SHOWN: Final = 20
 """The maximum number of errors, events, warnings and fault rules in a report. The latest ones are shown."""
 _TIMELINE_SHOWN: Final = 50
 _PARTITIONS_SHOWN: Final = 8
+_OBSERVING_S: Final = 5.0
+"""The time limit for the observations. A broker's full request log takes about a second."""
 _NORMAL_ERRORS: Final = frozenset(
     {
         "MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS", "COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE",
@@ -94,7 +96,7 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
             await diagnosis.check_requests(has_requests=has_requests)
     result["causes"] = diagnosis.causes
     if has_requests:
-        async with limited_step(call):
+        async with limited_step(call, _OBSERVING_S):
             result["observations"] = await observations(call, since_ms)
     return has_requests
 
