@@ -73,9 +73,9 @@ def test_added_partitions(cluster):
 
 
 def test_records_that_have_replaced_the_logged_ones(cluster):
-    produce(cluster, "three", KEYS, timestamp=1_900_000_000_000 - 10**12)
+    produce(cluster, "three", KEYS)
     cluster.reset()
-    send(new_producer(cluster), "three", KEYS, timestamp=1)
-    for key in KEYS:
-        produce(cluster, "three", [key], partition=java_partition(key, 3))
+    for key in KEYS:  # at the offsets of the deleted records, but with explicit partitions
+        produce(cluster, "three", [key], partition=java_partition(key, 3), timestamp=1)
+    send(new_producer(cluster), "three", KEYS)
     assert kinds(cluster) == []
