@@ -62,19 +62,19 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
     except ControlError as error:
         add_control(cluster, name, given, error, began_ms)
         if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
-            await _remember_failure(cluster)
+            await _remember_failure(cluster, began_ms)
         raise
     if name == "wait":
         add_control(cluster, name, given)
     elif name == "note" and "topic" in given:
-        await _remember_failure(cluster)
+        await _remember_failure(cluster, began_ms)
     return result
 
 
-async def _remember_failure(cluster: ControlledCluster) -> None:
+async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
     from klamm.control.reporting.overview import remember_failure
 
-    await remember_failure(cluster)
+    await remember_failure(cluster, began_ms)
 
 
 async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], Awaitable[Any]]) -> Any:

@@ -190,6 +190,16 @@ def test_causes_end_when_the_test_moves_on():
         assert cluster.report(since=1)["causes"] == []
 
 
+def test_a_wait_of_an_earlier_test_does_not_hide_a_cause():
+    with Cluster(topics=["orders"]) as cluster, Producer(cluster.client_config) as producer:
+        with pytest.raises(TimeoutError):
+            cluster.wait(topic="orders", timeout=0.2)
+        (failed,) = cluster.report()["timeline"]
+        producer.produce("order", "tea")
+        producer.flush()
+        assert "may be a typo" in cluster.report(since=failed["time"] - 10)["causes"][0]
+
+
 def test_a_healthy_test_has_no_cause():
     with Cluster(topics=["orders"]) as cluster:
         cluster.produce("orders", "tea")

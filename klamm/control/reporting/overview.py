@@ -94,6 +94,8 @@ class LastFailure:
     """
 
     overview: Overview | None = None
+    began_ms = 0
+    """When that wait began. It may have been abandoned by an earlier test."""
 
 
 async def take_overview(call: ControlCall) -> Overview:
@@ -113,10 +115,12 @@ async def take_overview(call: ControlCall) -> Overview:
     return overview
 
 
-async def remember_failure(cluster: ControlledCluster) -> None:
+async def remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
     overview = await take_overview(cluster.new_call(_AT_FAILURE_S * cluster.slowness))
     if overview.group_ids is not None:
-        cluster.singleton(LastFailure).overview, cluster.singleton(Timeline).has_moved_on = overview, False
+        failure = cluster.singleton(LastFailure)
+        failure.overview, failure.began_ms = overview, began_ms
+        cluster.singleton(Timeline).has_moved_on = False
 
 
 @contextlib.asynccontextmanager

@@ -83,9 +83,13 @@ async def _diagnose(call: ControlCall, result: results.Report, since_ms: int) ->
         {**offsets, "state": group.state, "members": len(group.members)} for group, offsets in overview.groups.values()
     ]
     first_ms, has_requests = max(since_ms, timeline.reset_ms), False
-    failure = None if timeline.has_moved_on else call.cluster.singleton(LastFailure).overview
-    if failure is not None and failure.time_ms > (since_ms or timeline.reset_ms):
-        overview = failure
+    failure = call.cluster.singleton(LastFailure)
+    if (
+        failure.overview is not None
+        and not timeline.has_moved_on
+        and failure.began_ms > (since_ms or timeline.reset_ms)
+    ):
+        overview = failure.overview
     is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
     entries = [each for each in timeline.entries if each.is_after(since_ms if is_before_reset else first_ms)]
     diagnosis = Diagnosis(call, overview, entries, first_ms)
