@@ -64,6 +64,12 @@ def test_buggy_command(klamm_cluster):
         klamm_cluster.records("invoices", count=3, timeout=60)
 
 
+def test_expected_crash(klamm_cluster):
+    klamm_cluster.produce("orders", "not JSON")
+    with pytest.raises(ValueError), klamm_cluster.run(bill, klamm_cluster.client_config) as billing:
+        billing.wait()
+
+
 def test_failing(klamm_cluster):
     assert klamm_cluster.topics() == ["orders"]
 
@@ -109,9 +115,10 @@ def test_a_replay_shows_the_timeline_and_can_be_accepted(tmp_path):
 
 
 def test_other_tests_keep_their_result(tmp_path):
-    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_failing or test_without")
+    status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_failing or test_without or test_expected")
     assert status == 1
-    assert "1 failed, 1 passed" in output and "assert [] == ['orders']" in output and "No fault applies" in output
+    assert "its application crashes without a fault" in output
+    assert "1 failed, 2 passed" in output and "assert [] == ['orders']" in output and "No fault applies" in output
 
 
 @pytest.mark.parametrize(

@@ -196,4 +196,6 @@ class FaultTrial(Trial):
             return name
         # A function that has crashed may have left a consumer behind that keeps its partitions, unlike a process.
         may_have_zombie = bool(self._exits) and not self._clean.has_command
-        return verdicts.STUCK if self._has_stalled and is_behind and not may_have_zombie else verdicts.UNFINISHED
+        if may_have_zombie or self._clean.has_own_faults:  # the test's own rule may be what holds the application up
+            return verdicts.UNFINISHED
+        return verdicts.STUCK if self._has_stalled and is_behind else verdicts.UNFINISHED

@@ -65,6 +65,8 @@ class Explorer:
         """Return the text of a test's findings, and whether they fail the test."""
         if first is None:
             return "The test was not explored, because it stops its cluster.\n", False
+        if first.has_crashed:
+            return "The test was not explored, because its application crashes without a fault.\n", False
         strikes = plan(first.behaviour, first.engine, can_kill=first.has_command)
         if self._replay is not None:
             names = ", ".join(each.fault.name for each in strikes) or "none"
@@ -128,4 +130,6 @@ def _repeat(item: pytest.Item, trial: Trial) -> list[pytest.TestReport]:
 
 
 def _has_passed(reports: list[pytest.TestReport]) -> bool:
+    if any(hasattr(report, "wasxfail") for report in reports):  # a test that is expected to fail shows nothing
+        return False
     return all(report.passed for report in reports) and any(report.when == "call" for report in reports)

@@ -24,6 +24,8 @@ class CleanTrial(NamedTuple):
     - `input_counts` has the number of records in each input topic.
     - `other_topics` are the topics that the application has not written.
     - `expects_timeout` says whether a wait has timed out although the test has passed.
+    - `has_crashed` says whether the application has crashed, which a passing test must have expected.
+    - `has_own_faults` says whether the test or its fixtures have added fault rules.
     """
 
     behaviour: Behaviour
@@ -33,6 +35,8 @@ class CleanTrial(NamedTuple):
     engine: str
     has_command: bool
     expects_timeout: bool
+    has_crashed: bool
+    has_own_faults: bool
     duration_s: float
 
 
@@ -43,6 +47,7 @@ class Trial:
         self._cluster: Cluster | None = None
         self._applications: list[Application] = []
         self._began_s: float | None = None
+        self._has_crashed = self._has_own_faults = False
         self.result: CleanTrial | None = None
 
     # -- for the clusters and applications --
@@ -58,9 +63,11 @@ class Trial:
 
     def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
         """Act before a control runs. This may change its `arguments`."""
+        self._has_own_faults |= name == "fault"
 
     def restarts(self, error: BaseException) -> bool:
         """Return whether an application that has crashed is to be restarted."""
+        self._has_crashed = True
         return False
 
     # -- for the hooks --
@@ -91,6 +98,8 @@ class Trial:
             engine=cluster.engine,
             has_command=any(application._is_command for application in self._applications),
             expects_timeout=any("timed out after" in row["text"] for row in cluster.report(timeout=0)["timeline"]),
+            has_crashed=self._has_crashed,
+            has_own_faults=self._has_own_faults,
             duration_s=duration_s,
         )
 
