@@ -24,7 +24,18 @@ Exit status: 0 nothing is lost or stuck, 1 findings, 2 the application cannot be
 examples:
   klamm explore --seed orders.toml -- python billing.py
   klamm explore --seed orders.toml --replay refused-write:invoices -- python billing.py"""
-_REPEATED: Final = ("seed", "check", "before", "port", "registry", "engine", "start_timeout", "quiet", "patience")
+_REPEATED: Final = (
+    "seed",
+    "check",
+    "before",
+    "jobs",
+    "port",
+    "registry",
+    "engine",
+    "start_timeout",
+    "quiet",
+    "patience",
+)
 """The options that a replay needs too."""
 _INTERRUPTED: Final = 130
 
@@ -78,13 +89,17 @@ def run(args: argparse.Namespace) -> int:
             baseline.behaviour, baseline.expectation, baseline.notes, outcomes, accepted,
             lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once,
         )  # fmt: skip
-        sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
-        if args.json:
-            args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
-        if args.html:
-            args.html.write_text(html.page(summary), encoding="utf-8", errors="backslashreplace")
+        try:
+            sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
+        finally:  # the reader of standard output may be gone
+            if args.json:
+                args.json.write_text(json.dumps(summary, indent=1) + "\n", encoding="utf-8")
+            if args.html:
+                args.html.write_text(html.page(summary), encoding="utf-8", errors="backslashreplace")
+    except BrokenPipeError:
+        raise
     except (ExploreError, ClusterError, ValueError, OSError) as error:
-        first, *others = str(error).splitlines()
+        first, *others = str(error).splitlines() or [repr(error)]
         status = report(first, 2)
         sys.stderr.writelines(f"  {plain(line)}\n" for line in others)
         return status
@@ -123,12 +138,16 @@ def _options(args: argparse.Namespace) -> Options:
 
 
 def _replay(args: argparse.Namespace, fault: str) -> str:
+    """Return the command that repeats a fault. It hides secrets, because findings end up in CI's logs."""
+    from klamm.testing.applications.supervisor import without_secrets
+
     words = ["klamm", "explore"]
     for name in _REPEATED:
         if (value := getattr(args, name)) is not None:
             words += [f"--{name.replace('_', '-')}", str(value)]
     words += [word for setting in args.override for word in ("--override", setting)]
-    return shlex.join([*words, *["--exactly-once"] * args.exactly_once, "--replay", fault, "--", *args.words])
+    words += ["--exactly-once"] * args.exactly_once
+    return shlex.join(without_secrets([*words, "--replay", fault, "--", *args.words]))
 
 
 @contextlib.contextmanager

@@ -53,6 +53,8 @@ def learn(options: Options, cancelled: threading.Event) -> Baseline:
             f"the application has neither written a record nor read a topic with seed records ({seeded})"
         )
     notes: list[str] = []
+    if first.behaviour.ignores_sigterm:
+        notes.append("The application does not exit after SIGTERM, so klamm kills it instead.")
     others, holds_back, jobs = _repeat(options, first, cancelled, notes)
     outputs = [{topic: each.output.get(topic, ()) for topic in each.counts} for each in (first, *others)]
     expectation = Expectation(outputs)
@@ -111,11 +113,12 @@ def _clean_run(
             run.write_later()
         _wait(run, lambda: _is_at_rest(run, earlier))
         is_batch = run.has_finished
-        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)._replace(
-            resting_lag=int(any(row["lag"] for row in run.positions if row["offset"] is not None)),
+        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)
+        behaviour = behaviour._replace(
+            resting_lag=max((row["lag"] for row in run.positions if row["topic"] in behaviour.committed), default=0),
             last_partitions=run.last_partitions,
+            ignores_sigterm=not run.stop(),
         )
-        run.stop()
         run.look()
         has_skipped = behaviour.starts_at_latest and earlier is None
         if options.check and not has_skipped and (check := run.launcher.run_shell("--check", options.check)).error:

@@ -40,7 +40,8 @@ class Behaviour(NamedTuple):
     - `commit_delay_s` is the time from its first write to its first commit.
     - `pause_s` is the longest time between two of its writes.
     - `is_batch` says whether it has exited by itself.
-    - `resting_lag` is 1 if it leaves the last record of a partition uncommitted, and otherwise 0.
+    - `resting_lag` is the largest lag that it leaves in a partition, for example 1 if it commits one too low.
+    - `ignores_sigterm` says whether it had to be killed, and `is_share_member` whether it reads in a share group.
     - `last_partitions` has the partition of each input's last seed record.
     """
 
@@ -59,6 +60,13 @@ class Behaviour(NamedTuple):
     client: str
     resting_lag: int = 0
     last_partitions: Mapping[str, int] = {}
+    ignores_sigterm: bool = False
+    is_share_member: bool = False
+
+    @property
+    def commits_promptly(self) -> bool:
+        """Whether its lag shows how far it has come. It does not if it commits only every tenth record, say."""
+        return bool(self.committed) and self.resting_lag <= 1
 
 
 def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behaviour:
@@ -81,6 +89,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behav
         commit_delay_s=max(commits[0]["time"] / 1000 - times_s[0], 0) if commits and writes else 0,
         pause_s=max((later - earlier for earlier, later in pairwise(times_s)), default=0),
         client=_client(cluster, writes or fetches),
+        is_share_member=any(each["api"] == "ShareFetch" for each in fetches),
     )
 
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
+from klamm.explore.run import abort_transactions, transactional_ids
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
@@ -55,7 +56,8 @@ def plan(behaviour: Behaviour, engine: str, *, holds_back: bool) -> list[Fault]:
     """Return the faults that can apply to an application with this behaviour."""
     outputs = [topic for topic in behaviour.written if topic not in behaviour.internal]
     faults = [fault for topic in outputs[:_TOPICS_MAX] for fault in _at_a_write(behaviour, topic)]
-    faults += _at_a_commit(behaviour, engine)
+    if not behaviour.is_share_member:  # a share group has no committed offsets
+        faults += _at_a_commit(behaviour, engine)
     if behaviour.is_member and holds_back:
         description = "let a second instance join the group while records arrived, and then stopped that instance"
         faults.append(Fault("second-member", "", description, _second_member))
@@ -117,7 +119,7 @@ def _at_a_commit(behaviour: Behaviour, engine: str) -> Iterator[Fault]:
 
 
 def _in_the_input(behaviour: Behaviour, engine: str, topic: str) -> Iterator[Fault]:
-    if topic in behaviour.committed and len(behaviour.groups) == 1:
+    if topic in behaviour.committed and len(behaviour.groups) == 1 and not behaviour.is_share_member:
         description = (
             f"deleted the record at the group's committed offset in {topic}, as retention does during a long outage"
         )
@@ -195,6 +197,7 @@ def _second_member(run: Run) -> bool:
     count = _member_count(run)
     run.cluster.note("klamm starts a second instance")
     joining = run.cluster.fault("hold", api="JoinGroup", side="request", optional=True)
+    first_ids = transactional_ids(run.cluster)
     second = run.launcher.start(run.options.command, instance=2)
     run.until(lambda: second.ended.is_set() or joining.hits or _member_count(run) > count, run.options.start_timeout_s)
     if joining.hits:
@@ -208,6 +211,9 @@ def _second_member(run: Run) -> bool:
         run.cluster.note("klamm sends SIGTERM to the second instance")
     instances.terminate(second)
     run.await_end(second)
+    abort_transactions(
+        run.cluster, transactional_ids(run.cluster) - first_ids
+    )  # an open one would hide all later output
     if _member_count(run) > count:  # it has not left its group
         run.expel()
     run.until(lambda: _member_count(run))

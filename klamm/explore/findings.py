@@ -63,7 +63,7 @@ def confirmed(run: Callable[[], Outcome]) -> Outcome:
 
 
 def outcome_of(evidence: Evidence, fault: Fault, verdict: verdicts.Verdict, behaviour: Behaviour) -> Outcome:
-    missing, repeated, unknown = verdict.difference
+    missing, repeated, unknown, _ = verdict.difference
     affected = {verdicts.DUPLICATED: repeated, verdicts.READ_ABORTED: repeated + unknown}.get(verdict.name, missing)
     return Outcome(
         fault=fault.name,

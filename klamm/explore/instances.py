@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from klamm.explore.options import ExploreError
+from klamm.explore.options import Cancelled, ExploreError
+from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch
 
 STOP_S: Final = 30.0
 """How long an application may take to exit after SIGTERM. This is the default of Kubernetes."""
 _SHELL_S: Final = 120.0
+_POLL_S: Final = 0.1
 
 
 class Launcher:
     """Starts commands with a run's environment variables. `places` has the values of the placeholders."""
 
-    def __init__(self, variables: Mapping[str, str], places: Mapping[str, str]) -> None:
+    def __init__(self, variables: Mapping[str, str], places: Mapping[str, str], cancelled: threading.Event) -> None:
+        self._cancelled = cancelled
         self._environment, self._places = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}, places
         self._launches: list[CommandLaunch] = []
 
@@ -33,9 +37,17 @@ class Launcher:
         launch = self._launch(
             [os.environ.get("COMSPEC", "cmd"), "/c", line] if os.name == "nt" else ["/bin/sh", "-c", line], {}
         )
-        if not launch.ended.wait(_SHELL_S):
+        if not self.wait(launch, _SHELL_S):
             raise ExploreError(f"the command of {option} has not ended within {_SHELL_S:g} s")
         return launch
+
+    def wait(self, launch: CommandLaunch, timeout_s: float) -> bool:
+        """Wait for a command to exit, and return whether it has. Raises Cancelled."""
+        deadline_s = real_time.monotonic() + timeout_s
+        while not launch.ended.wait(_POLL_S) and real_time.monotonic() < deadline_s:
+            if self._cancelled.is_set():
+                raise Cancelled
+        return launch.ended.is_set()
 
     def _launch(self, words: Sequence[str], variables: Mapping[str, str]) -> CommandLaunch:
         try:

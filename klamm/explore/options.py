@@ -17,6 +17,10 @@ class ExploreError(RuntimeError):
     """The application cannot be explored. The message says why, and what to do."""
 
 
+class Cancelled(Exception):
+    """The exploration has ended, so the run must end too."""
+
+
 class Options(NamedTuple):
     """The options of `klamm explore`. `check` and `before` are shell commands, and a `jobs` of None means automatic."""
 

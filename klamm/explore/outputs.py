@@ -33,11 +33,13 @@ class Difference(NamedTuple):
     - `missing` has expected records, as a clean run has written them.
     - `repeated` has the surplus copies of expected records.
     - `unknown` has the records that equal no expected one, such as a dead letter or a running total that is off.
+    - `reworded` counts the missing records whose content is in unknown ones, for example in a larger batch.
     """
 
     missing: list[DecodedRecord]
     repeated: list[DecodedRecord]
     unknown: list[DecodedRecord]
+    reworded: int = 0
 
 
 class Expectation:
@@ -48,11 +50,14 @@ class Expectation:
         self.varying = [name for name in names if len({len(output.get(name, ())) for output in outputs}) > 1]
         self.topics = [name for name in names if name not in self.varying]
         self._significant: dict[str, set[_Word]] = {}
+        self._unique: dict[str, set[_Word]] = {}
+        """The stable words that only one record has, by topic."""
         self._records: dict[str, dict[_Signature, list[DecodedRecord]]] = {}
         for name in self.topics:
             first, *others = (Counter(word for each in output[name] for word in _words(each)) for output in outputs)
             stable = {word for word, count in first.items() if all(other[word] == count for other in others)}
             self._significant[name] = {word for word in stable if first[word] < len(outputs[0][name])}
+            self._unique[name] = {word for word in stable if first[word] == 1}
             groups = [self._grouped(name, output[name]) for output in outputs]
             if any(_counts(each) != _counts(groups[0]) for each in groups):  # for example, a sequence number
                 self._significant[name] = set()
@@ -72,7 +77,16 @@ class Expectation:
                 difference.missing.extend(records[count:])
                 difference.repeated.extend(actual.pop(signature, [])[len(records) :])
             difference.unknown.extend(record for records in actual.values() for record in records)
-        return difference
+        return difference._replace(reworded=self._count_reworded(difference))
+
+    def _count_reworded(self, difference: Difference) -> int:
+        """Count the missing records that have most of their unique words in the topic's unknown records."""
+        found = {(each.topic, word) for each in difference.unknown for word in _words(each)}
+        count = 0
+        for record in difference.missing:
+            unique = _words(record) & self._unique[record.topic]
+            count += 2 * sum((record.topic, word) in found for word in unique) > len(unique)
+        return count
 
     def _grouped(self, topic: str, records: Sequence[DecodedRecord]) -> dict[_Signature, list[DecodedRecord]]:
         groups: dict[_Signature, list[DecodedRecord]] = {}

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
 from klamm.explore.behaviour import FETCHES, GROUP_APIS, delivered_topics, first_fetch_offsets
-from klamm.explore.options import ExploreError, Options
+from klamm.explore.options import Cancelled, ExploreError, Options
 from klamm.system import real_time
 from klamm.system.processes import status_text
 from klamm.testing import Cluster, ControlError
@@ -31,10 +31,6 @@ _HELD_BACK_SHARE: Final = 3
 """One in this many input records is held back until after the fault."""
 
 
-class Cancelled(Exception):
-    """The exploration has ended, so the run must end too."""
-
-
 @contextlib.contextmanager
 def new_run(
     options: Options, behaviour: Behaviour | None, cancelled: threading.Event, *, holds_back: bool
@@ -48,7 +44,8 @@ def new_run(
         servers = cluster.bootstrap_servers
         variables = cluster_variables(servers, None if options.registry is False else cluster.registry_url)
         places = {"bootstrap_servers": servers, "run_dir": directory}
-        with contextlib.closing(instances.Launcher({**variables, "KLAMM_RUN_DIR": directory}, places)) as launcher:
+        launcher = instances.Launcher({**variables, "KLAMM_RUN_DIR": directory}, places, cancelled)
+        with contextlib.closing(launcher):
             if options.before and (before := launcher.run_shell("--before", options.before)).error:
                 raise ExploreError(f"--before: {before.error}")
             yield Run(options, behaviour, cluster, launcher, cancelled, holds_back=holds_back)
@@ -70,8 +67,15 @@ def _without_records(seed: Seed) -> dict[str, Any]:
 def clean_up_after(cluster: Cluster, groups: Iterable[str]) -> None:
     """End the sessions and transactions of a dead application, instead of waiting for their timeouts."""
     _expel(cluster, groups)
-    ids = {each["request"].get("transactional_id") for each in cluster.requests("InitProducerId")}
-    for transactional_id in sorted(filter(None, ids)):
+    abort_transactions(cluster, transactional_ids(cluster))
+
+
+def transactional_ids(cluster: Cluster) -> set[str]:
+    return {name for each in cluster.requests("InitProducerId") if (name := each["request"].get("transactional_id"))}
+
+
+def abort_transactions(cluster: Cluster, ids: Iterable[str]) -> None:
+    for transactional_id in sorted(ids):
         with contextlib.suppress(ControlError):  # it has no open transaction
             cluster.end_transaction(transactional_id, commit=False)
 
@@ -195,19 +199,19 @@ class Run:
             self.cluster.note("klamm sends SIGTERM to the application")
             instances.terminate(self.application)
 
-    def stop(self) -> None:
-        """Stop the application with SIGTERM, and kill it if it does not exit."""
+    def stop(self) -> bool:
+        """Stop the application like `await_end`, and return whether SIGTERM was enough."""
         self.terminate()
-        if self.application is not None:
-            self.await_end(self.application)
-            self._clean_up()
+        has_exited = self.application is None or self.await_end(self.application)
+        self._clean_up()
+        return has_exited
 
-    def await_end(self, launch: CommandLaunch) -> None:
-        """Wait for a process that has got SIGTERM, and kill it if it does not exit."""
-        deadline_s = real_time.monotonic() + instances.STOP_S
-        while not launch.ended.wait(_POLL_S) and real_time.monotonic() < deadline_s:
-            self._check_cancelled()
+    def await_end(self, launch: CommandLaunch) -> bool:
+        """Wait for a process that has got SIGTERM, and kill it if it does not exit. Returns whether it has exited."""
+        is_futile = self.behaviour is not None and self.behaviour.ignores_sigterm
+        has_exited = self.launcher.wait(launch, self.options.quiet_s if is_futile else instances.STOP_S)
         instances.kill(launch)
+        return has_exited
 
     def kill(self) -> None:
         assert self.application is not None
@@ -266,12 +270,8 @@ class Run:
                 return True
             if has_finished or self.is_stuck or (timeout_s is not None and real_time.monotonic() - began_s > timeout_s):
                 return False
-            self._cancelled.wait(_POLL_S)
-            self._check_cancelled()
-
-    def _check_cancelled(self) -> None:
-        if self._cancelled.is_set():
-            raise Cancelled
+            if self._cancelled.wait(_POLL_S):
+                raise Cancelled
 
     def look(self) -> None:
         """Update what is known about the application's output and its positions."""
@@ -299,9 +299,9 @@ class Run:
         }
 
     def _records_of(self, topic: str) -> Sequence[Any]:
-        with contextlib.suppress(ControlError):  # the application has deleted the topic
+        with contextlib.suppress(ControlError):  # the application has deleted the topic, or a timeout
             return self.cluster.records(topic, decode="json")
-        return []
+        return self.output.get(topic, [])
 
     @property
     def quiet_s(self) -> float:
@@ -315,7 +315,7 @@ class Run:
             return real_time.monotonic() - self._started_s > self.options.start_timeout_s
         pause_s = self.behaviour.pause_s + self.behaviour.commit_delay_s if self.behaviour else 0
         return self.is_crash_looping or real_time.monotonic() - self._progressed_s > max(
-            self.options.patience_s, 2.5 * pause_s
+            self.options.patience_s, 2.5 * pause_s, 2 * self.options.quiet_s
         )
 
     def unread(self, topics: Sequence[str]) -> list[PartitionOffset] | None:

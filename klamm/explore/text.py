@@ -24,7 +24,9 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--
             lines += [f"  {row['seconds']:7.3f} s  {row['text']}" for row in finding["timeline"]]
     brief = [each for each in summary["findings"] if each not in explained]
     brief += [each for each in summary["runs"] if each["verdict"] not in (*FINDINGS, PASSED)]
-    if brief:
+    if has_timelines:
+        lines += [line for each in brief for line in ("", f"{each['verdict']} {each['fault']}", f"  {each['effect']}")]
+    elif brief:
         lines += ["", f"Notes ({option} FAULT explains one):"]
         lines += [
             f"  {each['verdict']} {each['fault']}{' (accepted)' * each.get('is_accepted', False)}" for each in brief

@@ -6,6 +6,7 @@ its input, and must have been stopped and restarted without writing the missing 
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from klamm.tuples import NamedTuple
@@ -38,7 +39,7 @@ class Judge:
     def __init__(self, run: Run, behaviour: Behaviour, expectation: Expectation, fault: Fault) -> None:
         self._run, self._behaviour, self._expectation, self._fault = run, behaviour, expectation, fault
         self._quiet_s = max(run.options.quiet_s, 2 * behaviour.pause_s)
-        run.progress = lambda output: expectation.count - len(expectation.compare(output).missing)
+        run.progress = lambda output: expectation.count - shortage(expectation.compare(output), fault)
 
     def verdict(self, *, has_struck: bool) -> Verdict:
         """Write the remaining input, wait for the application, stop it, and judge its output."""
@@ -46,21 +47,33 @@ class Judge:
         if not has_struck and not run.is_crash_looping:
             return Verdict(NOT_REACHED, self._difference())
         run.write_later()
-        if not run.until(self._is_at_rest) and not run.has_finished:
-            only_lag_tells = self._behaviour.committed and (run.options.check or not self._expectation.topics)
-            if run.is_crash_looping or self._shortage() or only_lag_tells:
-                return Verdict(STUCK, self._difference())
+        has_rested = run.until(self._is_at_rest) or run.has_finished
+        if run.is_crash_looping and run.crashes[-1].result != 0:
+            return Verdict(STUCK, self._difference())
         has_finished = run.has_finished
-        run.stop()
-        run.look()
-        if self._shortage() and not has_finished:  # it may keep unsent records on disk
+        verdict = self._after_a_stop()  # it may write or commit a partial batch only when it stops
+        is_short = verdict.name == LOST or bool(self._shortage())
+        if not has_rested:
+            only_lag_tells = run.is_crash_looping or not (run.options.check or self._expectation.topics)
+            if is_short or (only_lag_tells and self._behaviour.commits_promptly and self._is_behind()):
+                return Verdict(STUCK, verdict.difference)
+        elif is_short and (not has_finished or self._is_behind()):  # it may have left work for its next start
             run.start()
             run.until(lambda: self._is_at_rest() and run.quiet_s >= self._quiet_s)
-            run.stop()
-            run.look()
+            return self._after_a_stop()
+        return verdict
+
+    def _after_a_stop(self) -> Verdict:
+        """Stop the application, and judge what it has written."""
+        run = self._run
+        run.stop()
+        run.look()
         difference = self._difference()
         name = by_output(difference, self._expectation, self._fault, has_crashed=bool(run.crashes))
         return self._by_check() or Verdict(name, difference)
+
+    def _is_behind(self) -> bool:
+        return bool(self._behaviour.committed) and self._run.unread(self._behaviour.committed) != []
 
     def _difference(self) -> Difference:
         return self._expectation.compare(self._run.output)
@@ -75,9 +88,9 @@ class Judge:
         is_complete = bool(self._expectation.topics) and not self._shortage() and run.options.check is None
         if is_complete and run.quiet_s >= self._quiet_s:
             return True
-        if not behaviour.committed:  # nothing shows how far it has come
+        if not behaviour.commits_promptly:  # nothing shows how far it has come
             return run.quiet_s >= max(self._quiet_s, run.options.patience_s / 2)
-        return run.quiet_s >= (0.2 if is_complete else self._quiet_s) and run.unread(behaviour.committed) == []
+        return run.quiet_s >= (0.2 if is_complete else self._quiet_s) and not self._is_behind()
 
     def _by_check(self) -> Verdict | None:
         """Return the verdict of a `--check` command that fails. It can print `duplicated` as its first word."""
@@ -91,17 +104,24 @@ class Judge:
 
 
 def shortage(difference: Difference, fault: Fault) -> int:
-    """Count the missing records that no unknown record can stand for."""
-    return max(len(difference.missing) - max(len(difference.unknown) - fault.odd_records, 0), 0)
+    """Count the missing records that no unknown record can stand for.
+
+    An unknown record stands for a missing one in its own topic: for example, it names an input offset that an odd
+    record has shifted. In another topic it is a dead letter, which may be that of an odd record.
+    """
+    missing, _, unknown, reworded = difference
+    by_topic = Counter(each.topic for each in missing) - Counter(each.topic for each in unknown)
+    overall = len(missing) - max(len(unknown) - fault.odd_records, 0)
+    return max(min(by_topic.total(), overall, len(missing) - reworded), 0)
 
 
 def by_output(difference: Difference, expectation: Expectation, fault: Fault, *, has_crashed: bool) -> str:
     """Return the verdict of a run in which the application has passed all its input."""
-    missing, repeated, unknown = difference
+    missing, repeated, unknown, _ = difference
     is_diverted = any(record.topic not in expectation.topics for record in unknown)
     if shortage(difference, fault):  # one dead letter may stand for several outputs
         return UNKNOWN if is_diverted and not fault.odd_records else LOST
-    if fault.kind == "aborted-record" and (repeated or unknown):
+    if fault.kind == "aborted-record" and len(repeated) + len(unknown) > len(missing):
         return READ_ABORTED
     if repeated and not fault.odd_records:
         return DUPLICATED

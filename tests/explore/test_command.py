@@ -98,8 +98,20 @@ def test_duplicates_fail_with_exactly_once(project):
 def test_a_check_judges_output_that_is_not_in_kafka(project):
     check = 'test "$(sort -u "$KLAMM_RUN_DIR/orders" | wc -l)" -eq 6'
     replays = ["--replay", "kill-after-commit", "--replay", "kill-before-commit"]
-    found = verdicts(project, "--check", check, "--jobs", "2", *replays, "--", sys.executable, "sink.py")
+    command = [sys.executable, "sink.py", "--password", "hunter2"]
+    found = verdicts(project, "--check", check, "--jobs", "2", *replays, "--", *command)
+    assert "hunter2" not in (project / "found.json").read_text()
     assert found == (1, {"kill-after-commit": "lost", "kill-before-commit": "passed"})
+
+
+def test_a_partial_batch_that_is_written_at_shutdown_is_not_stuck(project):
+    arguments = ["--patience", "4", "--replay", "markers-and-gaps:orders", "--", sys.executable, "batches.py"]
+    assert verdicts(project, *arguments) == (0, {"markers-and-gaps:orders": "passed"})
+
+
+def test_a_job_that_leaves_its_input_for_the_next_start_loses_nothing(project):
+    found = verdicts(project, "--replay", "refused-write:invoices", "--", sys.executable, "batches.py", "job")
+    assert found == (0, {"refused-write:invoices": "passed"})
 
 
 @pytest.mark.parametrize(
@@ -134,6 +146,16 @@ def is_alive(pid):
         return False
     stat = Path(f"/proc/{pid}/stat")
     return not stat.exists() or ") Z " not in stat.read_text()
+
+
+def test_sigterm_does_not_wait_for_a_shell_command(project):
+    with subprocess.Popen([*EXPLORE, "--before", "touch began; sleep 600", "--", "true"], cwd=project) as exploring:
+        try:
+            wait_until((project / "began").exists)
+            exploring.terminate()
+            assert exploring.wait(30) == 130
+        finally:
+            exploring.kill()
 
 
 def test_no_process_outlives_a_killed_exploration(project):

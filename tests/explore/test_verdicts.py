@@ -74,6 +74,32 @@ def test_other_records_in_place_of_the_missing_ones_are_no_loss():
     assert verdict(expectation, invoices([1, 3]) | dead_letter, "garbage", odd_records=1) == "lost"
 
 
+@pytest.mark.parametrize("kind", ["tombstone", "aborted-record"])
+def test_an_input_offset_that_an_odd_record_has_shifted_is_no_finding(kind):
+    def offsets(*numbers):
+        return {"invoices": [record({"offset": number}) for number in numbers]}
+
+    expectation = Expectation([offsets(0, 1, 2), offsets(0, 1, 2)])
+    assert verdict(expectation, offsets(0, 1, 3), kind, odd_records=1) == "unknown"
+    assert verdict(expectation, offsets(0, 1), kind, odd_records=1) == "lost"
+
+
+def test_fewer_but_larger_batches_are_no_loss():
+    def batches(*orders):
+        return {"invoices": [record({"orders": each}) for each in orders]}
+
+    expectation = Expectation([batches([1, 2], [3, 4], [5, 6])] * 2)
+    assert verdict(expectation, batches([1, 2, 3, 4, 5, 6])) == "unknown"
+    assert verdict(expectation, batches([3, 4, 5, 6])) == "lost"
+
+
+def test_a_loss_is_found_although_it_shifts_sequence_numbers():
+    def numbered(*orders):
+        return {"invoices": [record({"number": index, "order": each}) for index, each in enumerate(orders)]}
+
+    assert verdict(Expectation([numbered(1, 2, 3)] * 2), numbered(2, 3)) == "lost"
+
+
 def test_output_for_an_aborted_record_and_crashes():
     expectation = Expectation([invoices([1, 2]), invoices([1, 2])])
     assert verdict(expectation, invoices([1, 1, 2]), "aborted-record", odd_records=1) == "read_aborted"

@@ -47,7 +47,7 @@ def command_words(command: object) -> list[object]:
     return list(words)
 
 
-def _without_secrets(words: Sequence[str]) -> Iterator[str]:
+def without_secrets(words: Sequence[str]) -> Iterator[str]:
     """Yield a command's words, but hide the values in arguments such as `--password x` and `-Dsasl.password=x`."""
     for before, word in pairwise(["", *words]):
         names = word.split("=")[:-1]
@@ -103,7 +103,7 @@ class Supervisor:
             except OSError as error:
                 raise ApplicationError(f"cannot run {words[0]}: {error}") from None
 
-        shown = shlex.join([os.path.basename(words[0]), *_without_secrets(words[1:])]).partition("\n")[0][:_NAME_MAX]
+        shown = shlex.join([os.path.basename(words[0]), *without_secrets(words[1:])]).partition("\n")[0][:_NAME_MAX]
         return Application(f"the application `{shown}`", launch, None, self)
 
     def started(self, application: Application) -> None:
