@@ -45,6 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--seed", metavar="FILE", help="the topics and input records, in TOML or JSON")
     add("--check", metavar="COMMAND", help="a shell command that judges each run, for output that is not in Kafka")
     add("--before", metavar="COMMAND", help="a shell command to run before each run, for example to clear a database")
+    add("--ignore", action="append", default=[], metavar="TOPIC", help="a topic that is no output; can be repeated")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
@@ -133,7 +134,7 @@ def _options(args: argparse.Namespace) -> Options:
     return Options(
         args.words, seed, args.check, args.before, args.jobs, args.port or 0,
         args.registry or args.registry == 0 or bool(seed.schemas), parse_overrides(args.override),
-        args.engine or "klamm", **times_s,
+        args.engine or "klamm", args.ignore, **times_s,
     )  # fmt: skip
 
 
@@ -146,6 +147,7 @@ def _replay(args: argparse.Namespace, fault: str) -> str:
         if (value := getattr(args, name)) is not None:
             words += [f"--{name.replace('_', '-')}", str(value)]
     words += [word for setting in args.override for word in ("--override", setting)]
+    words += [word for topic in args.ignore for word in ("--ignore", topic)]
     words += ["--exactly-once"] * args.exactly_once
     return shlex.join(without_secrets([*words, "--replay", fault, "--", *args.words]))
 

@@ -113,7 +113,7 @@ def _clean_run(
             run.write_later()
         _wait(run, lambda: _is_at_rest(run, earlier))
         is_batch = run.has_finished
-        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch)
+        behaviour = observe(run.cluster, options.seed.records, is_batch=is_batch, ignored=options.ignored)
         behaviour = behaviour._replace(
             resting_lag=max((row["lag"] for row in run.positions if row["topic"] in behaviour.committed), default=0),
             last_partitions=run.last_partitions,
@@ -123,7 +123,8 @@ def _clean_run(
         has_skipped = behaviour.starts_at_latest and earlier is None
         if options.check and not has_skipped and (check := run.launcher.run_shell("--check", options.check)).error:
             raise ExploreError(f"--check fails without a fault: {check.error}")
-        return _CleanRun(behaviour._replace(written=observe(run.cluster, (), is_batch=is_batch).written), run.output)
+        written = observe(run.cluster, (), is_batch=is_batch, ignored=options.ignored).written
+        return _CleanRun(behaviour._replace(written=written), run.output)
 
 
 def _wait(run: Run, condition: Callable[[], bool]) -> None:
@@ -140,7 +141,8 @@ def _wait(run: Run, condition: Callable[[], bool]) -> None:
         if real_time.monotonic() - began_s > limit_s:
             raise ExploreError(
                 f"the application has not come to rest within {limit_s:g} s: it keeps writing or committing. If it is "
-                f"only slow, use a smaller seed or raise --patience.{_last_output(run)}"
+                "only slow, use a smaller seed or raise --patience. If it writes heartbeats or metrics, pass their "
+                f"topic as --ignore.{_last_output(run)}"
             )
     if run.crashes:
         raise ExploreError(f"the application fails without a fault: {run.crashes[0].error or 'it has exited'}")

@@ -69,12 +69,15 @@ class Behaviour(NamedTuple):
         return bool(self.committed) and self.resting_lag <= 1
 
 
-def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behaviour:
-    fetches, writes, commits = (cluster.requests(api) for api in (FETCHES, "Produce", COMMITS))
-    read, written = _topics(fetches), _topics(writes)
+def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored: Iterable[str] = ()) -> Behaviour:
+    fetches, commits = cluster.requests(FETCHES), cluster.requests(COMMITS)
+    writes = [each for each in cluster.requests("Produce") if {*each["topics"]}.difference(ignored)]
+    read, written = _topics(fetches), _topics(writes).difference(ignored)
     inputs = sorted(read & {*seeded})
     times_s = [each["time"] / 1000 for each in writes]
     starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
+    shared = [each for each in fetches if each["api"] == "ShareFetch"]  # these name no offset
+    has_skipped = bool(shared) and not any(any(delivered_topics(each)) for each in shared)
     return Behaviour(
         inputs=inputs,
         written=sorted(written),
@@ -84,12 +87,12 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool) -> Behav
         is_member=bool(cluster.requests(_JOINS)),
         is_transactional=bool(cluster.requests("EndTxn")),
         commits_in_transaction=any(each["api"] == "TxnOffsetCommit" for each in commits),
-        starts_at_latest=any(starts),
+        starts_at_latest=any(starts) or has_skipped,
         is_batch=is_batch,
         commit_delay_s=max(commits[0]["time"] / 1000 - times_s[0], 0) if commits and writes else 0,
         pause_s=max((later - earlier for earlier, later in pairwise(times_s)), default=0),
         client=_client(cluster, writes or fetches),
-        is_share_member=any(each["api"] == "ShareFetch" for each in fetches),
+        is_share_member=bool(shared),
     )
 
 

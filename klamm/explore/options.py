@@ -33,6 +33,7 @@ class Options(NamedTuple):
     registry: int | bool = False
     settings: Mapping[str, str] = {}
     engine: str = "klamm"
+    ignored: Sequence[str] = ()
     start_timeout_s: float = 30
     quiet_s: float = 1.5
     patience_s: float = PATIENCE_S

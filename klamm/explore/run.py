@@ -178,6 +178,9 @@ class Run:
 
     def _reads_all_inputs(self) -> bool:
         assert self.behaviour is not None
+        if self.behaviour.is_share_member:  # the first fetch sets the group's start offsets
+            answered = [each for each in self.cluster.requests("ShareFetch") if each["response"] and not each["errors"]]
+            return {topic for each in answered for topic in each["topics"]}.issuperset(self.behaviour.inputs)
         counts = {topic.name: topic.partitions for topic in self.options.seed.topics}
         fetched = first_fetch_offsets(self.cluster.requests("Fetch", since=self._started_ms))
         return all(
@@ -286,6 +289,7 @@ class Run:
         self.positions = positions_of(cluster, self.groups)
         ignored = {*self.options.seed.records, *(self.behaviour.internal if self.behaviour else ())}
         ignored -= {*self.behaviour.written} - {*self.behaviour.internal} if self.behaviour else set()
+        ignored.update(self.options.ignored)
         self.output = {topic: self._records_of(topic) for topic in cluster.topics() if topic not in ignored}
         committed = sum(row["offset"] or 0 for row in self.positions)
         if (state := (committed, sum(map(len, self.output.values())))) != self._state:

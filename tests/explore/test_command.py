@@ -109,6 +109,11 @@ def test_a_partial_batch_that_is_written_at_shutdown_is_not_stuck(project):
     assert verdicts(project, *arguments) == (0, {"markers-and-gaps:orders": "passed"})
 
 
+def test_a_share_consumer_with_heartbeats_is_explored(project):
+    arguments = ["--ignore", "ticks", "--replay", "lost-response:invoices", "--", sys.executable, "shared.py"]
+    assert verdicts(project, *arguments) == (0, {"lost-response:invoices": "duplicated"})
+
+
 def test_a_job_that_leaves_its_input_for_the_next_start_loses_nothing(project):
     found = verdicts(project, "--replay", "refused-write:invoices", "--", sys.executable, "batches.py", "job")
     assert found == (0, {"refused-write:invoices": "passed"})
