@@ -93,6 +93,7 @@ func TestArrangingAndAsserting(t *testing.T) {
 		ok(c.NoteWith(ctx, "the database is down", klamm.NoteOptions{IsCause: true}))
 		report := must(c.Report(ctx, time.Time{}))
 		equal(t, []any{report.Causes[0], report.Groups[0].Group, report.Groups[0].State}, []any{"the database is down", "billing", "Empty"})
+		equal(t, report.Observations, []klamm.Observation{})
 		contains(t, report.Topics, "{stock 2 0 true}")
 		equal(t, must(c.AdvanceWithDetails(ctx, 8*24*time.Hour)).ExpiredOffsets, 1)
 		ok(c.DeleteTopic(ctx, "stock"))

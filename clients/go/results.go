@@ -109,6 +109,14 @@ type Report struct {
 	Timeline []TimelineEntry
 	Topics   []TopicSummary
 	Groups   []GroupSummary
+	// Observations are mistakes that the clients' requests show.
+	Observations []Observation
+}
+
+// An Observation says what a client has done wrong, and what usually fixes it.
+// Kind is "producer-per-message", "commit-too-low", "resume-too-high" or "key-in-two-partitions".
+type Observation struct {
+	Kind, Text string
 }
 
 // A TimelineEntry is a line of a report's timeline. Kind is "control", "fault", "group" or "note".

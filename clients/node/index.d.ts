@@ -167,7 +167,10 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<DecodedRecord<Value>[]>;
   /** What has happened in a group, or in all, oldest first. */
   events(group?: string, options?: Timeout): Promise<GroupEvent[]>;
-  /** Explains a failed test, optionally since a time in ms since 1970. A timeout of 0 omits causes, topics and groups. */
+  /**
+   * Explains a failed test, optionally since a time in ms since 1970.
+   * A timeout of 0 omits the causes, observations, topics and groups.
+   */
   report(options?: { since?: number } & Timeout): Promise<Report>;
   /** Adds a line to the report's timeline. `topic` names a topic whose records the test has waited for in vain. */
   note(text: string, options?: { isCause?: boolean; topic?: string } & Timeout): Promise<TimelineEntry>;
@@ -426,9 +429,16 @@ export interface TimelineEntry {
   text: string;
 }
 
+/** A mistake that the clients' requests show. The text says what has happened, and what usually fixes it. */
+export interface Observation {
+  kind: "producer-per-message" | "commit-too-low" | "resume-too-high" | "key-in-two-partitions";
+  text: string;
+}
+
 export interface Report {
   /** The likely causes of a failure. */
   causes: string[];
+  observations: Observation[];
   timeline: TimelineEntry[];
   topics: { topic: string; partitions: number; records: number; isAutomatic: boolean }[];
   groups: (GroupOffsets & { state: string; members: number })[];

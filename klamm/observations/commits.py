@@ -118,11 +118,13 @@ def commits_too_low(facts: Facts, groups: dict[str, GroupCommits], now_s: float)
             continue
         if any(map(commits_each_record, partitions.values())):
             is_resting = now_s - max(commit.sent.time_s for commit in last) >= _SETTLED_S or _rests(facts, last)
+        elif any(_counts_up(commits, 1, 2) for commits in partitions.values()):
+            continue  # it adds 1
         else:
-            is_widespread = len(last) > 1 and not any(_counts_up(commits, 1, 2) for commits in partitions.values())
-            is_resting = (is_widespread or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
-        has_advanced = any(not each.is_at_start for own in partitions.values() for each in own)
-        if is_resting and has_advanced and (yield from _are_last_records(group, last)):
+            # A correct consumer also commits its position in partitions from which it has not taken a record yet.
+            advanced = sum(any(not each.is_at_start for each in commits) for commits in partitions.values())
+            is_resting = (advanced > 1 or any(map(_has_habit, partitions.values()))) and _rests(facts, last)
+        if is_resting and (yield from _are_last_records(group, last)):
             observations.append(_observation(last))
     return observations
 
@@ -133,13 +135,17 @@ def commits_each_record(commits: Sequence[Commit]) -> bool:
 
 
 def _counts_up(commits: Sequence[Commit], shift: int, count: int) -> bool:
-    """Return whether a consumer has committed the offsets of its first `count` records, each plus `shift`."""
+    """Return whether a member's first commits have the offsets of its first `count` records, each plus `shift`.
+
+    Later commits do not count, because their `start` may be that of another consumer with the same client id.
+    """
     changes = _changes(commits)
     return any(
         progress is not None
         and 0 <= progress.start < progress.received
         and [each.sent.offset - progress.start - shift for each in changes[at : at + count]] == [*range(count)]
-        for at, (_, progress) in enumerate(changes)
+        for at, (sent, progress) in enumerate(changes)
+        if at == 0 or changes[at - 1].sent.member != sent.member
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict
 
@@ -11,6 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 _NUMBERED: Final = re.compile(r"(?<=producer-)\d+$")
+_ROWS_MAX: Final = 5000
+"""The limit for each list of facts. Sending the facts to another process is one step, and must not block the loop."""
 
 
 class Observation(TypedDict):
@@ -27,6 +30,7 @@ class Write(NamedTuple):
     - `offset` and `timestamp_ms` belong to the first record. `offset` is -1 unless the response shows a success.
     - `opened_s` is when the connection was opened. It is None if the log may lack earlier writes of the connection,
       or if the broker may have closed it.
+    - `software` is the library's name from the connection's ApiVersions request. It is empty if that is unknown.
     """
 
     time_s: float
@@ -41,6 +45,7 @@ class Write(NamedTuple):
     opened_s: float | None = None
     producer_id: int = -1
     is_transactional: bool = False
+    software: str = ""
 
 
 class Read(NamedTuple):
@@ -118,6 +123,22 @@ class Facts:
             setattr(facts, name, [kind(*row) for row in value[name]])
         return facts
 
+    def trim(self) -> None:
+        """Keep only the newest facts, and those about consumers only from when all their lists are complete.
+
+        Each list must be in order of time. klamm's own writes have no time, and are always kept.
+        """
+        own = [write for write in self.writes if write.client is None]
+        self.writes = own + self.writes[len(own) :][-_ROWS_MAX:]
+        self.partition_counts = self.partition_counts[-_ROWS_MAX:]
+        lists = {name: getattr(self, name) for name in _LISTS if name not in ("writes", "partition_counts")}
+        for rows in lists.values():
+            if len(rows) > _ROWS_MAX:
+                after_dropped_s = math.nextafter(rows[-_ROWS_MAX - 1].time_s, math.inf)
+                self.complete_since_s = max(self.complete_since_s, after_dropped_s)
+        for name, rows in lists.items():
+            setattr(self, name, [row for row in rows[-_ROWS_MAX:] if row.time_s >= self.complete_since_s])
+
 
 _LISTS: Final[Mapping[str, type[Any]]] = {
     "writes": Write,
@@ -135,9 +156,9 @@ def merged(parts: Iterable[Facts]) -> Facts:
     parts = list(parts)
     facts = Facts(max((part.complete_since_s for part in parts), default=0.0))
     for name in _LISTS:
-        since_s = 0.0 if name in ("writes", "partition_counts") else facts.complete_since_s
-        rows = [row for part in parts for row in getattr(part, name) if row.time_s >= since_s]
+        rows = [row for part in parts for row in getattr(part, name)]
         setattr(facts, name, sorted(rows, key=lambda row: row.time_s))
+    facts.trim()
     return facts
 
 

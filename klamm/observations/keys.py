@@ -26,7 +26,9 @@ _READS_MAX: Final = 200
 """The number of such reads for all topics together."""
 _KEY_BYTES_MAX: Final = 1024
 _SHOWN_MAX: Final = 60
-_JAVA: Final = "murmur2, as in Java"
+_ODDS_MIN: Final = 100
+"""A hash that is not the library's default needs so many keys that only 1 in this many clients matches by chance."""
+_JAVA, _LIBRDKAFKA, _SARAMA = "murmur2, as in Java", "CRC32, as in librdkafka", "FNV-1a, as in sarama"
 
 
 def _fnv1a(key: bytes) -> int:
@@ -39,9 +41,17 @@ def _fnv1a(key: bytes) -> int:
 
 _HASHES: Final[Mapping[str, Callable[[bytes], int]]] = {
     _JAVA: lambda key: murmur2(key) & 0x7FFFFFFF,
-    "CRC32, as in librdkafka": zlib.crc32,
-    "FNV-1a, as in sarama": _fnv1a,
+    _LIBRDKAFKA: zlib.crc32,
+    _SARAMA: _fnv1a,
 }
+
+
+def _default_hash(write: Write) -> str:
+    """Return the name of the hash function that the write's library uses by default."""
+    library = write.software or write.client or ""  # a default client id also names the library
+    if "rdkafka" in library or library.startswith("confluent-kafka"):
+        return _LIBRDKAFKA
+    return _SARAMA if "sarama" in library else _JAVA
 
 
 class _Writer(NamedTuple):
@@ -94,7 +104,10 @@ def keys_in_two_partitions(facts: Facts) -> Operation[list[Observation]]:
 
 
 def _writer(client: str | None, partitions: Sequence[list[Write]], count: int) -> Operation[_Writer | None]:
-    """Read a client's keys. Returns None if no known hash function explains them, as with explicit partitions."""
+    """Read a client's keys. Returns None if it has none, or no hash function explains them.
+
+    That happens with explicit partitions. A few such keys often match one of the hash functions by chance.
+    """
     names, places = [_JAVA] if client is None else list(_HASHES), dict[bytes, int]()
     for writes in partitions:
         for key in (yield from _keys(writes)):
@@ -102,7 +115,11 @@ def _writer(client: str | None, partitions: Sequence[list[Write]], count: int) -
             if not (names := [name for name in names if _HASHES[name](key) % count == index]):
                 return None
             yield
-    return _Writer(client, names[0], places)
+    if not places:
+        return None
+    if (default := _default_hash(partitions[0][0])) in names:
+        return _Writer(client, default, places)
+    return _Writer(client, names[0], places) if count ** min(len(places), _ODDS_MIN) >= _ODDS_MIN else None
 
 
 def _keys(writes: list[Write]) -> Operation[set[bytes]]:

@@ -90,8 +90,11 @@ def _resume(
     if any(each.offset == read.offset for each in _between(listed, read.time_s - _RELATED_S, read.time_s)):
         return None  # a reset, or a seek to a time or to the end
     if not lookups:
-        is_known = before is not None and before.end >= before.log_end and not before.error_code
-        return _Resume(read, before.end, "") if before is not None and is_known and not fetched else None
+        if before is None or before.end < before.log_end or before.error_code or fetched:
+            return None
+        if _between(listed, before.time_s, read.time_s):
+            return None  # it may have calculated its position, for example to read the last record
+        return _Resume(read, before.end, "")
     lookup = lookups[-1]
     if lookup.offset < 0:
         return None

@@ -1,6 +1,7 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
 from compat.harness.waiting import wait_until
+from klamm.observations import facts
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import request_log
 from klamm.testing import Cluster
@@ -34,6 +35,24 @@ def test_the_console_shows_what_the_report_has_without_using_up_faults(cluster):
     cluster.reset()
     assert kinds(cluster) == []
     wait_until(lambda: in_console(console) == [], "the console has forgotten them")
+
+
+def test_only_the_newest_facts_are_kept(cluster, monkeypatch):
+    console = Console({"console": cluster.console_url})
+    fill(cluster, "one", 6)
+    cluster.produce("three", records=[{"key": key, "value": "v"} for key in KEYS])
+    with consumer(cluster, "one") as client:
+        for record in take(client, 6):
+            commit(client, record, 0)
+    producer = new_producer(cluster)
+    for _ in range(6):
+        send(producer, "one")
+    send(producer, "three", KEYS[:5])
+    assert kinds(cluster) == ["commit-too-low", "key-in-two-partitions"]
+    monkeypatch.setattr(facts, "_ROWS_MAX", 5)
+    assert kinds(cluster) == ["key-in-two-partitions"]
+    local = console.get("observations", local="true")
+    assert (len(local["commits"]), len([row for row in local["writes"] if row[1] == "rdkafka"])) == (5, 5)
 
 
 def test_three_brokers_in_child_processes():

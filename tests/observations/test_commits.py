@@ -75,19 +75,42 @@ def test_a_commit_after_each_batch(cluster, plus):
     assert kinds(cluster) == ([] if plus else LOW)
 
 
-@pytest.mark.parametrize("plus", [0, 1])
-def test_a_later_member_gets_the_last_record_again(cluster, plus):
+@pytest.mark.parametrize(("first", "plus", "expected"), [([2], 0, LOW), ([2], 1, []), ([0, 1, 2], 0, [])])
+def test_a_later_member_gets_the_last_record_again(cluster, first, plus, expected):
+    """The commits 1, 2, 3 show that the application adds 1. The later member then only commits its position."""
     fill(cluster, "one", 4)
     with consumer(cluster, "one") as client:
-        for record in take(client, 4)[:3]:
-            commit(client, record, 1)
-        commit(client, record, 1)  # the same offset again
+        records = take(client, 4)
+        for offset in [*first, 2]:  # the last commit is repeated
+            commit(client, records[offset], 1)
     assert kinds(cluster) == []  # it may have failed at the last record
     with consumer(cluster, "one") as client:
         (record,) = take(client, 1)
         assert kinds(cluster) == []
         commit(client, record, plus)
-    assert kinds(cluster) == ([] if plus else LOW)
+    assert kinds(cluster) == expected
+
+
+def test_a_consumer_that_takes_one_record_and_commits_all_positions(cluster):
+    fill(cluster, "three", 1, 2)
+    fill(cluster, "three", 1)
+    with consumer(cluster, "three") as client:
+        for record in take(client, 3):
+            if record.offset() == 0:
+                commit(client, record, int(record.partition() == 0))
+    assert kinds(cluster) == []
+
+
+def test_another_consumer_with_the_same_client_id_starts_midway(cluster):
+    fill(cluster, "one", 6)
+    cluster.seek("audit", "one", to=3)
+    with consumer(cluster, "one") as client:
+        records = take(client, 6)
+        with consumer(cluster, "one", group_id="audit") as other:
+            take(other, 3)
+        for record in records[:5]:
+            commit(client, record, 1)
+        assert kinds(cluster) == []  # the commits 3, 4, 5 are not those of a consumer that has started at 3
 
 
 @pytest.mark.parametrize("processed", [(3, 2, 2), (2, 2, 1), (2, 2, 2)])

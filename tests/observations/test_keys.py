@@ -79,3 +79,15 @@ def test_records_that_have_replaced_the_logged_ones(cluster):
         produce(cluster, "three", [key], partition=java_partition(key, 3), timestamp=1)
     send(new_producer(cluster), "three", KEYS)
     assert kinds(cluster) == []
+
+
+def test_an_explicit_partition_that_matches_another_librarys_hash(cluster):
+    key = next(key for key in KEYS if java_partition(key, 3) != zlib.crc32(key.encode()) % 3)
+    produce(cluster, "three", [key])
+    producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)
+    producer.send("three", b"value", key.encode(), partition=zlib.crc32(key.encode()) % 3).get(30)
+    producer.close()
+    assert kinds(cluster) == []
+    send(new_producer(cluster, client_id="shop"), "three", [key])
+    ((_, text),) = observed(cluster)
+    assert "from client shop (CRC32" in text

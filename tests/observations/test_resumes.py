@@ -106,3 +106,13 @@ def test_adding_one_makes_up_for_a_low_commit(cluster):
     with consumer(cluster, "one", lambda _: 1) as client:
         take(client, 2)
     assert kinds(cluster) == []
+
+
+def test_a_tool_that_reads_the_last_record_of_each_partition(cluster):
+    for _ in range(2):
+        fill(cluster, "three", 2, 3)
+        with consumer(cluster) as client:
+            ends = [client.get_watermark_offsets(TopicPartition("three", index), 30)[1] for index in range(3)]
+            client.assign([TopicPartition("three", index, end - 1) for index, end in enumerate(ends)])
+            take(client, 3)
+    assert kinds(cluster) == []

@@ -105,7 +105,8 @@ test("topics and offsets", async () => {
   assert.equal((await cluster.addPartitions("stock", 2)).partitions, 2);
   assert.deepEqual((await cluster.deleteRecords("stock", { partition: 0, before: 2 })).partitions, [{ partition: 0, offset: 2 }]);
   await cluster.note("the database is down", { isCause: true });
-  const { causes, topics, groups } = await cluster.report();
+  const { causes, observations, topics, groups } = await cluster.report();
+  assert.deepEqual(observations.map(({ kind }) => kind), []);
   assert.deepEqual([causes[0], topics.find(({ topic }) => topic === "stock")?.isAutomatic, groups[0].state], ["the database is down", true, "Empty"]);
   assert.equal((await cluster.advance("8d", { details: true, ...slow })).expiredOffsets, 1);
   await cluster.deleteTopic("stock");

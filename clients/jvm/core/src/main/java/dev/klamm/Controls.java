@@ -262,7 +262,7 @@ public abstract class Controls {
         return Json.string(call("report", "since", since.toEpochMilli()), "text");
     }
 
-    /** Returns the report as data. With a timeout of zero, it is cheap and lacks the causes, topics and groups. */
+    /** Returns the report as data. A timeout of zero omits the causes, observations, topics and groups. */
     public Report reportDetails(Instant since) {
         return Report.of(call("report", "since", since.toEpochMilli()));
     }

@@ -5,7 +5,15 @@ import java.util.List;
 import java.util.Map;
 
 /** What a cluster knows about a failed test. The text also has the errors, warnings and fault rules. */
-public record Report(List<String> causes, List<Line> timeline, List<Topic> topics, List<Group> groups, String text) {
+public record Report(List<String> causes, List<Observation> observations, List<Line> timeline, List<Topic> topics,
+        List<Group> groups, String text) {
+    /**
+     * A mistake that the clients' requests show. Its kind is "producer-per-message", "commit-too-low",
+     * "resume-too-high" or "key-in-two-partitions".
+     */
+    public record Observation(String kind, String text) {
+    }
+
     /** A line of the timeline. Its kind is "control", "fault", "group" or "note". */
     public record Line(Instant time, String kind, String text) {
     }
@@ -19,6 +27,8 @@ public record Report(List<String> causes, List<Line> timeline, List<Topic> topic
     }
 
     static Report of(Map<String, Object> result) {
+        List<Observation> observations = Json.objects(result.get("observations")).stream().map(row -> new Observation(
+                Json.string(row, "kind"), Json.string(row, "text"))).toList();
         List<Line> timeline = Json.objects(result.get("timeline")).stream().map(row -> new Line(
                 Json.time(row, "time"), Json.string(row, "kind"), Json.string(row, "text"))).toList();
         List<Topic> topics = Json.objects(result.get("topics")).stream().map(row -> new Topic(
@@ -27,6 +37,7 @@ public record Report(List<String> causes, List<Line> timeline, List<Topic> topic
         List<Group> groups = Json.objects(result.get("groups")).stream().map(row -> new Group(
                 Json.string(row, "group"), Json.string(row, "state"), (int) Json.number(row, "members"),
                 GroupOffsets.of(row))).toList();
-        return new Report(Json.strings(result, "causes"), timeline, topics, groups, Json.string(result, "text"));
+        return new Report(Json.strings(result, "causes"), observations, timeline, topics, groups,
+                Json.string(result, "text"));
     }
 }

@@ -97,6 +97,7 @@ class DataTest {
         klamm.note("the database is down", true, null);
         Report report = klamm.reportDetails(Instant.EPOCH);
         assertEquals(List.of("the database is down"), report.causes());
+        assertEquals(List.of(), report.observations());
         assertTrue(report.topics().contains(new Report.Topic("stock", 2, 1, true)), report.text());
         assertEquals("Empty", report.groups().get(0).state());
         assertEquals(1, klamm.advanceWithDetails(Duration.ofDays(8)).expiredOffsets());
