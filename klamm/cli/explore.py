@@ -85,10 +85,11 @@ def run(args: argparse.Namespace) -> int:
         options, accepted = _options(args), read_accepted("--accept", args.accept)
         interrupt_on_stop()
         with _progress_bar() as on_progress:
-            baseline, outcomes = explore(options, args.replay or (), on_progress)
+            baseline, outcomes, untried = explore(options, args.replay or (), on_progress)
+        notes = baseline.notes + [f"The search was interrupted. Faults not tried: {untried}."] * bool(untried)
         summary = summarize(
-            baseline.behaviour, baseline.expectation, baseline.notes, outcomes, accepted,
-            lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once,
+            baseline.behaviour, baseline.expectation, notes, outcomes, accepted,
+            lambda fault: _replay(args, fault), is_exactly_once=args.exactly_once, observations=baseline.observations,
         )  # fmt: skip
         try:
             sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
@@ -105,6 +106,8 @@ def run(args: argparse.Namespace) -> int:
         sys.stderr.writelines(f"  {plain(line)}\n" for line in others)
         return status
     except KeyboardInterrupt:
+        return report("interrupted", _INTERRUPTED)
+    if untried:
         return report("interrupted", _INTERRUPTED)
     return int(any(finding["is_failure"] for finding in summary["findings"]))
 

@@ -6,6 +6,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
 
 from klamm.explore.behaviour import Behaviour, observe
 from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
@@ -13,6 +14,9 @@ from klamm.explore.outputs import Expectation, Output
 from klamm.explore.run import Run, new_run
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.observations.facts import Observation
 
 _JOBS_PER_CORE, _JOBS_MAX = 3, 8
 """A run mostly waits, for example for the next heartbeat."""
@@ -26,11 +30,13 @@ class Baseline(NamedTuple):
     holds_back: bool
     jobs: int
     notes: list[str]
+    observations: list[Observation]
 
 
 class _CleanRun(NamedTuple):
     behaviour: Behaviour
     output: Output
+    observations: list[Observation]
 
     @property
     def counts(self) -> dict[str, int]:
@@ -45,8 +51,8 @@ def learn(options: Options, cancelled: threading.Event) -> Baseline:
     """Make the clean runs. Raises ExploreError if the application does not work without a fault."""
     first = _clean_run(options, None, cancelled)
     if first.behaviour.starts_at_latest:  # it has skipped the seed, so write the records once it is reading
-        behaviour, output = _clean_run(options, first._replace(output={}), cancelled)
-        first = _CleanRun(behaviour._replace(starts_at_latest=True), output)
+        first = _clean_run(options, first._replace(output={}), cancelled)
+        first = first._replace(behaviour=first.behaviour._replace(starts_at_latest=True))
     if not first.behaviour.inputs and not first.behaviour.written:
         seeded = ", ".join(options.seed.records) or "none"
         raise ExploreError(
@@ -65,7 +71,7 @@ def learn(options: Options, cancelled: threading.Event) -> Baseline:
         )
     if not expectation.topics and options.check is None:
         notes.append("klamm has no output to compare, so it cannot tell whether records are lost: use --check.")
-    return Baseline(first.behaviour, expectation, holds_back, jobs, notes)
+    return Baseline(first.behaviour, expectation, holds_back, jobs, notes, first.observations)
 
 
 def _repeat(
@@ -124,7 +130,7 @@ def _clean_run(
         if options.check and not has_skipped and (check := run.launcher.run_shell("--check", options.check)).error:
             raise ExploreError(f"--check fails without a fault: {check.error}")
         written = observe(run.cluster, (), is_batch=is_batch, ignored=options.ignored).written
-        return _CleanRun(behaviour._replace(written=written), run.output)
+        return _CleanRun(behaviour._replace(written=written), run.output, run.cluster.report()["observations"])
 
 
 def _wait(run: Run, condition: Callable[[], bool]) -> None:

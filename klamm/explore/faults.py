@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore import instances
-from klamm.explore.run import abort_transactions, transactional_ids
+from klamm.explore.run import abort_transactions, transactional_ids, transactional_inits
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
@@ -33,6 +33,8 @@ _HAND_OVER_S: Final = 0.2
 GARBAGE: Final = b"\xff\xfe{not what the application expects"
 ODD_KEY: Final = "klamm-explore"
 _GAP: Final = 10
+_ABORT_S: Final = 11.0
+"""A little more than the interval at which Kafka looks for transactions that have timed out."""
 
 
 class Fault(NamedTuple):
@@ -111,11 +113,10 @@ def _at_a_commit(behaviour: Behaviour, engine: str) -> Iterator[Fault]:
     if behaviour.is_member and behaviour.committed:
         description = "removed the application from its group just before its first commit, so that the commit failed"
         yield Fault("rebalance-at-commit", "", description, partial(_expel, {"api": "*OffsetCommit"}))
-    if behaviour.is_transactional and engine == "klamm":
+    if behaviour.is_transactional:
         description = "made the first transaction time out just before its commit"
-        yield Fault(
-            "transaction-timeout", "", description, partial(_inject, "run", {"api": "EndTxn", "control": "advance 16m"})
-        )
+        advance = partial(_inject, "run", {"api": "EndTxn", "control": "advance 16m"})
+        yield Fault("transaction-timeout", "", description, advance if engine == "klamm" else _await_timeout)
 
 
 def _in_the_input(behaviour: Behaviour, engine: str, topic: str) -> Iterator[Fault]:
@@ -189,6 +190,18 @@ def _expel(request: dict[str, Any], run: Run) -> bool:
     return True
 
 
+def _await_timeout(run: Run) -> bool:
+    """Hold the first commit and its retries until the transaction has timed out, for a broker with the real clock."""
+    if (rule := _begin_with(run, "hold", {"api": "EndTxn", "side": "request", "times": 0})) is None:
+        return False
+    timeout_ms = max(each["request"]["transaction_timeout_ms"] for each in transactional_inits(run.cluster))
+    deadline_s = real_time.monotonic() + timeout_ms / 1000 + _ABORT_S
+    while not run.crashes and not run.has_finished and real_time.monotonic() < deadline_s:
+        run.until(lambda: run.crashes, _STOPPING_S)
+    rule.clear()
+    return True
+
+
 def _second_member(run: Run) -> bool:
     """Let a second instance take partitions while records arrive, and return them."""
     run.begin()
@@ -237,7 +250,8 @@ def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
 
 def _member_count(run: Run) -> int:
     """Return the number of members in the application's stable groups."""
-    return sum(group["members"] for group in run.cluster.report()["groups"] if group["state"] == "Stable")
+    groups = run.cluster.report(since=real_time.time_ns() // 1_000_000)["groups"]  # without analyzing past requests
+    return sum(group["members"] for group in groups if group["state"] == "Stable")
 
 
 # -- faults in the input --

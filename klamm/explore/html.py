@@ -7,7 +7,7 @@ from html import escape
 from typing import Any, Final
 
 from klamm.explore.findings import record_text
-from klamm.explore.text import headline, totals
+from klamm.explore.text import headline, remarks, totals
 
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
@@ -29,7 +29,7 @@ _FAULT_LINES: Final = ("fault ", "klamm kills", "klamm sends", "the application 
 
 
 def page(summary: Mapping[str, Any]) -> str:
-    parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), totals(summary), *summary["notes"]))]
+    parts = [_HEAD, *(f"<p>{escape(text)}</p>" for text in (headline(summary), totals(summary), *remarks(summary)))]
     parts += [part for finding in summary["findings"] for part in _section(finding)]
     parts.append("<h2>All runs</h2><table><tr><th>Verdict<th>Fault<th>What happened")
     parts += [

@@ -18,7 +18,7 @@ from klamm.testing import Cluster, ControlError
 from klamm.testing.applications.supervisor import cluster_variables
 
 if TYPE_CHECKING:
-    from klamm.control.results import PartitionOffset
+    from klamm.control.results import LoggedRequest, PartitionOffset
     from klamm.control.seed import Seed
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.outputs import Output
@@ -70,8 +70,12 @@ def clean_up_after(cluster: Cluster, groups: Iterable[str]) -> None:
     abort_transactions(cluster, transactional_ids(cluster))
 
 
+def transactional_inits(cluster: Cluster) -> list[LoggedRequest]:
+    return [each for each in cluster.requests("InitProducerId") if each["request"].get("transactional_id")]
+
+
 def transactional_ids(cluster: Cluster) -> set[str]:
-    return {name for each in cluster.requests("InitProducerId") if (name := each["request"].get("transactional_id"))}
+    return {each["request"]["transactional_id"] for each in transactional_inits(cluster)}
 
 
 def abort_transactions(cluster: Cluster, ids: Iterable[str]) -> None:

@@ -18,10 +18,11 @@ from klamm.tuples import NamedTuple
 
 
 class Exploration(NamedTuple):
-    """The result of a search, with one outcome for each fault."""
+    """The result of a search, with one outcome for each fault. `untried` counts those left out after Ctrl-C."""
 
     baseline: Baseline
     outcomes: list[Outcome]
+    untried: int
 
 
 def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int, int], None]) -> Exploration:
@@ -41,10 +42,15 @@ def explore(options: Options, replay: Sequence[str], on_progress: Callable[[int,
         runs = [partial(_once, options, baseline, fault, cancelled) for fault in planned]
         pending = [pool.submit(each if replay else partial(confirmed, each)) for each in runs]
         on_progress(0, len(pending))
-        for count, done in enumerate(as_completed(pending), 1):
-            done.result()
-            on_progress(count, len(pending))
-        return Exploration(baseline, [each.result() for each in pending])
+        try:
+            for count, done in enumerate(as_completed(pending), 1):
+                done.result()
+                on_progress(count, len(pending))
+        except KeyboardInterrupt:
+            if not any(each.done() for each in pending):
+                raise
+        outcomes = [each.result() for each in pending if each.done()]
+        return Exploration(baseline, outcomes, len(pending) - len(outcomes))
     finally:
         cancelled.set()
         pool.shutdown(cancel_futures=True)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.findings import Outcome
     from klamm.explore.outputs import Expectation
+    from klamm.observations.facts import Observation
 
 Accepted = Collection[tuple[str, str]]
 """Known findings, as (verdict, fault) pairs."""
@@ -56,6 +57,7 @@ def summarize(
     replay_of: Callable[[str], str],
     *,
     is_exactly_once: bool,
+    observations: Sequence[Observation] = (),
 ) -> dict[str, Any]:
     """Return the findings, worst first, and all runs. `replay_of` returns the command that repeats a fault."""
     failing = (LOST, STUCK, DUPLICATED, READ_ABORTED) if is_exactly_once else (LOST, STUCK)
@@ -72,6 +74,7 @@ def summarize(
         "outputs": expectation.topics,
         "client": behaviour.client,
         "notes": notes,
+        "observations": list(observations),
         "findings": findings,
         "runs": [{"fault": each.fault, "verdict": each.verdict, "effect": each.effect} for each in outcomes],
     }

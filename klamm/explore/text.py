@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -11,12 +12,13 @@ from klamm.explore.findings import record_text
 from klamm.explore.verdicts import FINDINGS, PASSED
 
 _WIDTH: Final = 100
-_RECORDS_SHOWN, _OUTPUT_SHOWN = 3, 1
+_RECORDS_SHOWN: Final = 3
+_ERROR: Final = re.compile("error|exception|panic|fatal", re.IGNORECASE)
 
 
 def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--replay") -> str:
     """Explain the failures in full, and list the other findings in one line each, unless `has_timelines` is set."""
-    lines = [headline(summary), *(line for note in summary["notes"] for line in _wrapped(note, ""))]
+    lines = [headline(summary), *(line for note in remarks(summary) for line in _wrapped(note, ""))]
     explained = [each for each in summary["findings"] if each["is_failure"] or has_timelines]
     for finding in explained:
         lines += ["", *_explanation(finding)]
@@ -35,8 +37,12 @@ def report(summary: Mapping[str, Any], *, has_timelines: bool, option: str = "--
 
 
 def headline(summary: Mapping[str, Any]) -> str:
-    reads, writes = (", ".join(summary[key]) or "no topic" for key in ("inputs", "outputs"))
-    return f"The application reads {reads}, and klamm compares its output in {writes}."
+    reads, writes = (", ".join(summary[key]) for key in ("inputs", "outputs"))
+    return f"The application reads {reads or 'no topic'}{writes and ', and klamm compares its output in '}{writes}."
+
+
+def remarks(summary: Mapping[str, Any]) -> list[str]:
+    return [*summary["notes"], *(f"Without any fault: {each['text']}" for each in summary["observations"])]
 
 
 def totals(summary: Mapping[str, Any]) -> str:
@@ -53,7 +59,8 @@ def _explanation(finding: Mapping[str, Any]) -> Iterator[str]:
     yield from (f"    {record_text(record)}" for record in finding["records"][:_RECORDS_SHOWN])
     if len(finding["records"]) > _RECORDS_SHOWN:
         yield "    ..."
-    yield from (f"    | {line[:200]}" for line in finding["output"][-_OUTPUT_SHOWN:])
+    errors = [line for line in finding["output"] if _ERROR.search(line)]
+    yield from (f"    | {line[:200]}" for line in (errors or finding["output"])[-1:])
     yield from _wrapped(f"Fix: {finding['advice']}", "  ")
     yield f"  Replay: {finding['replay']}"
 

@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -117,6 +118,29 @@ def test_a_share_consumer_with_heartbeats_is_explored(project):
 def test_a_job_that_leaves_its_input_for_the_next_start_loses_nothing(project):
     found = verdicts(project, "--replay", "refused-write:invoices", "--", sys.executable, "batches.py", "job")
     assert found == (0, {"refused-write:invoices": "passed"})
+
+
+def test_the_observations_of_a_clean_run_are_shown(project):
+    script = f"for number in range(12):\n{textwrap.indent(CONNECT, ' ')} producer.produce('ticks', str(number))\n"
+    done = explore(project, "--json", "found.json", "--", sys.executable, "-c", f"{script} producer.flush()")
+    (observation,) = json.loads((project / "found.json").read_text())["observations"]
+    assert observation["kind"] == "producer-per-message"
+    assert f"Without any fault: {observation['text']}" in " ".join(done.stdout.split())
+
+
+def test_an_interrupted_search_reports_the_faults_that_it_has_tried(project):
+    before = "echo >> runs; if [ $(wc -l < runs) -eq 4 ]; then touch waiting; sleep 600; fi"  # after 2 clean runs
+    replays = ["--replay", "kill-after-write:invoices", "--replay", "kill-after-commit"]
+    command = [*EXPLORE, "--seed", "orders.toml", "--before", before, *replays, *BILLING, "fixed"]
+    with subprocess.Popen(command, cwd=project, stdout=subprocess.PIPE, text=True) as exploring:
+        try:
+            wait_until((project / "waiting").exists, timeout_s=90)
+            exploring.terminate()
+            output, _ = exploring.communicate(timeout=30)
+        finally:
+            exploring.kill()
+    assert exploring.returncode == 130
+    assert "Faults not tried: 1." in output and output.endswith("1 fault: 1 duplicated\n")
 
 
 @pytest.mark.parametrize(

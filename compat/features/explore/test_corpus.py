@@ -8,7 +8,7 @@ import pytest
 
 from compat.features.explore.__main__ import main
 from compat.features.explore.corpus import APPLICATIONS, APPS
-from compat.features.explore.exploration import TIMEOUT_S
+from compat.features.explore.exploration import TIMEOUT_S, explore
 
 
 @pytest.mark.parametrize("application", APPLICATIONS, ids=lambda application: application.name)
@@ -25,3 +25,13 @@ def test_each_bug_is_marked_in_the_source_and_has_its_own_findings(application):
 @pytest.mark.parametrize("subcommand", ["bugs", "corrected"])
 def test_the_goal_is_met(subcommand):
     assert main([subcommand]) == 0, "see the captured output"
+
+
+@pytest.mark.soak
+@pytest.mark.needs("java")
+@pytest.mark.timeout(TIMEOUT_S)
+def test_a_transaction_really_times_out_on_kafka():
+    ledger = next(each for each in APPLICATIONS if each.name == "confluent-ledger")
+    result = explore(["--engine", "kafka", "--replay", "transaction-timeout", *ledger.arguments(fixed=True)])
+    assert result["status"] == 0, result["output"]
+    assert re.search("commits its transaction: (PRODUCER_FENCED|INVALID_PRODUCER_EPOCH)", result["output"])
