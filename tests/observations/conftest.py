@@ -6,7 +6,7 @@ from klamm.observations import commits
 from klamm.testing import Cluster
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def shared():
     with Cluster(topics=["one", "three:3"], console=True, process=False) as cluster:
         yield cluster

@@ -9,7 +9,7 @@ import argparse
 import json
 import subprocess
 import sys
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import contextmanager
@@ -99,19 +99,13 @@ def measure_replays(applications: Sequence[Application], options: argparse.Names
         ]
     if not findings:
         sys.exit(f"{options.findings} has no findings to replay for these applications")
-    jobs = [partial(replay, name, finding) for _ in range(options.times) for name, finding in findings]
-    results = run_all(jobs, lambda result: [f"{result['expected']} {result['fault']}: {result['verdict']}"], options)
-    verdicts: dict[tuple[str, str, str], Counter[str | None]] = defaultdict(Counter)
-    for result in results:
-        verdicts[result["application"], result["expected"], result["fault"]][result["verdict"]] += 1
-    reliable = 0
-    for (name, expected, fault), counts in sorted(verdicts.items()):
-        same, total = counts[expected], counts.total()
-        others = "".join(f", {count} {verdict or 'failed'}" for verdict, count in counts.items() if verdict != expected)
-        print(f"{name} {expected} {fault}: the same verdict in {same} of {total}{others}")
-        reliable += 100 * same >= SAME_VERDICT_PERCENT_MIN * total
-    print(f"{reliable} of {len(verdicts)} findings kept their verdict in at least {SAME_VERDICT_PERCENT_MIN} % of runs")
-    return reliable == len(verdicts)
+    jobs = [partial(replay, name, finding, options.times) for name, finding in findings]
+    results = run_all(jobs, lambda each: [f"{each['expected']} {each['fault']}: {dict(each['verdicts'])}"], options)
+    reliable = sum(
+        100 * each["verdicts"][each["expected"]] >= SAME_VERDICT_PERCENT_MIN * options.times for each in results
+    )
+    print(f"{reliable} of {len(results)} findings kept their verdict in at least {SAME_VERDICT_PERCENT_MIN} % of runs")
+    return reliable == len(results)
 
 
 def _positive(text: str) -> int:

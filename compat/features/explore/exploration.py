@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -73,17 +74,19 @@ def find_alarms(application: Application) -> Result:
     return {"application": application.name, "alarms": alarms, **result}
 
 
-def replay(name: str, finding: dict[str, Any]) -> Result:
-    """Run the replay command of a finding in the application `name`. `verdict` is None if the command failed."""
+def replay(name: str, finding: dict[str, Any], times: int) -> Result:
+    """Run the replay command of a finding in the application `name`, with its `--replay` repeated `times` times.
+
+    Each repetition has its own cluster and processes, but all share the clean runs. `verdicts` counts their results.
+    """
     words = shlex.split(finding["replay"])
     if words[:2] != ["klamm", "explore"]:
         raise ValueError(f"the replay command does not begin with `klamm explore`: {finding['replay']}")
-    result = explore(words[2:])
-    verdict = next((run["verdict"] for run in result["report"]["runs"] if run["fault"] == finding["fault"]), None)
+    result = explore(["--replay", finding["fault"]] * (times - 1) + words[2:])
     return {
         "application": name,
         "fault": finding["fault"],
         "expected": finding["verdict"],
-        "verdict": verdict,
+        "verdicts": Counter(run["verdict"] for run in result["report"]["runs"]),
         **result,
     }

@@ -118,6 +118,7 @@ def test_an_interrupted_run_cleans_up(klamm: str, number: int) -> None:
     owner = Owner(klamm)
     before, groups = owner.state(), len(owner.do("ListGroups").groups)
     command = _command(klamm, ("consumer_groups.*", "streams_groups.*"), "--against", "klamm", "--no-suites")
+    command = ["env", "--default-signal=INT", *command] if sys.platform == "linux" else command  # for background jobs
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as run:
         wait_until(lambda: len(owner.do("ListGroups").groups) > groups + 1, "the run has groups", timeout_s=90)
         run.send_signal(number)
