@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED
+from klamm.explore.verdicts import CRASHED, DUPLICATED, LOST, READ_ABORTED, STUCK
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
@@ -84,6 +84,13 @@ _BY_KIND: Final = {
     "offset-out-of-range": "Decide what happens if retention has deleted the record at the committed offset.",
 }
 _RECOVER: Final = "After an error, either retry the record or exit, so that the application is restarted."
+_TIME_LIMIT: Final[_Advice] = (
+    "Give each call of a transaction a timeout, and retry or exit when it has passed.",
+    {
+        "librdkafka": "After losing all its connections, librdkafka 2.16 can wait forever in "
+        "send_offsets_to_transaction(). metadata.recovery.strategy=none avoids that.",
+    },
+)
 
 
 def advice_for(kind: str, verdict: str, behaviour: Behaviour) -> str:
@@ -101,6 +108,8 @@ def _with_details(kind: str, verdict: str, behaviour: Behaviour) -> _Advice | No
         return _READ_COMMITTED
     if verdict == DUPLICATED and kind == "lost-response":
         return _IDEMPOTENCE
+    if verdict == STUCK and kind == "lost-response" and behaviour.commits_in_transaction:
+        return _TIME_LIMIT
     if verdict != LOST:
         return None
     if kind in ("refused-write", "lost-response"):

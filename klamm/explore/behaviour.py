@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,8 @@ COMMITS: Final = "OffsetCommit|TxnOffsetCommit|ShareAcknowledge"
 FETCHES: Final = "Fetch|ShareFetch"
 _JOINS: Final = "JoinGroup|*GroupHeartbeat"
 GROUP_APIS: Final = f"{_JOINS}|{COMMITS}|OffsetFetch"
+_CHANGELOG: Final = re.compile("-changelog$|^changelog__")
+"""Matches the names that Kafka Streams, Faust and Quix Streams give to the changelog of a state store."""
 _CLIENTS: Final = {
     "confluent-kafka": "librdkafka",
     "librdkafka": "librdkafka",
@@ -36,7 +39,7 @@ class Behaviour(NamedTuple):
 
     - `inputs` are the topics with seed records that it has read, and `written` the topics to which it has produced.
     - `committed` are the topics in which it has committed offsets.
-    - `internal` are the topics that it has both written and read, such as a changelog.
+    - `internal` are the topics that it has both written and read, and the changelogs of its state stores.
     - `commit_delay_s` is the time from its first write to its first commit.
     - `pause_s` is the longest time between two of its writes.
     - `is_batch` says whether it has exited by itself.
@@ -74,6 +77,8 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
     writes = [each for each in cluster.requests("Produce") if {*each["topics"]}.difference(ignored)]
     read, written = _topics(fetches), _topics(writes).difference(ignored)
     inputs = sorted(read & {*seeded})
+    # An empty changelog is not read, and which intermediate states it gets depends on timing.
+    internal = {topic for topic in written if topic in read or _CHANGELOG.search(topic)}
     times_s = [each["time"] / 1000 for each in writes]
     starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
     shared = [each for each in fetches if each["api"] == "ShareFetch"]  # these name no offset
@@ -82,7 +87,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         inputs=inputs,
         written=sorted(written),
         committed=sorted(_topics(commits)),
-        internal=sorted(read & written) if written - read else [],
+        internal=sorted(internal) if written - internal else [],
         groups=sorted({group for each in cluster.requests(GROUP_APIS) for group in each["groups"]}),
         is_member=bool(cluster.requests(_JOINS)),
         is_transactional=bool(cluster.requests("EndTxn")),

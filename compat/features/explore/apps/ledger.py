@@ -47,7 +47,9 @@ def main() -> None:
     stopping = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     instance = os.environ.get("KLAMM_INSTANCE", "1")
-    producer = Producer({"bootstrap.servers": SERVERS, "transactional.id": f"ledger-{instance}"})
+    # After a re-bootstrap, librdkafka 2.16 can wait forever in send_offsets_to_transaction().
+    recovery = {"metadata.recovery.strategy": "none"}
+    producer = Producer({"bootstrap.servers": SERVERS, "transactional.id": f"ledger-{instance}"} | recovery)
     producer.init_transactions()
     consumer = Consumer(
         {
