@@ -7,34 +7,20 @@ from __future__ import annotations
 
 import argparse
 import json
-import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from compat.bench.run import busy_processes
 from compat.features.explore.corpus import APPLICATIONS, Application
 from compat.features.explore.exploration import Result, find_alarms, find_bugs, replay
 
 FOUND_PERCENT_MIN = 90
 SAME_VERDICT_PERCENT_MIN = 95
 _BY_NAME = {application.name: application for application in APPLICATIONS}
-# The loop also ends if this process is killed.
-_BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
-
-
-@contextmanager
-def busy_processes(count: int) -> Iterator[None]:
-    processes = [subprocess.Popen([sys.executable, "-c", _BUSY_LOOP]) for _ in range(count)]
-    try:
-        yield
-    finally:
-        for process in processes:
-            process.kill()
-            process.wait()
 
 
 def run_all(
