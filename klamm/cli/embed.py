@@ -1,4 +1,4 @@
-"""`klamm embed`: runs a cluster for the tests of another program. The packages in clients/ start this command.
+"""`klamm embed`: runs clusters for the tests of another program. The packages in clients/ start this command.
 
 Like `klamm.testing.Cluster`, it runs all nodes in one process.
 """
@@ -11,38 +11,58 @@ import gc
 import json
 import logging
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TextIO
 
-from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
-    from klamm.testing.cluster_thread import ClusterThread
+    from klamm.launch.spec import ClusterSpec
 
 _EPILOG = """\
 The first line of the standard input has the options, as the JSON of `klamm start --spec`. The data is in memory and
 all ports are free ones, unless the options say otherwise. Variables that begin with KAFKA_ are ignored.
 
 The command prints one line of JSON: the addresses, the settings for clients and the URL of the controls, or
-{"error": ...}. The cluster ends when the standard input closes."""
+{"error": ...}. The cluster ends when the standard input closes.
+
+With --shared, each line is a request: {"id": 1, "start": OPTIONS} starts a cluster, and {"id": 1, "stop": true} stops
+it. The command first prints its version, and then responses with these ids. All clusters end when the input closes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
+    parser.add_argument("--shared", action="store_true", help="serve many independent clusters from this process")
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.control.errors import ClusterError
     from klamm.system.descriptors import raise_descriptor_limit
 
     processes.interrupt_on_stop()
     raise_descriptor_limit()
-    with processes.take_standard_output() as output, contextlib.ExitStack() as running:
+    output = processes.take_standard_output()
+    try:
+        return _serve_many(output) if args.shared else _serve_one(output)
+    finally:
+        with contextlib.suppress(OSError):  # the program has exited
+            output.close()
+
+
+def _serve_many(output: TextIO) -> int:
+    with collector_paused():
+        from klamm.testing.embedding.shared import serve
+
+    serve(sys.stdin.buffer, output)
+    return 0
+
+
+def _serve_one(output: TextIO) -> int:
+    from klamm.testing.embedding.starting import START_ERRORS, parse_options
+
+    with contextlib.ExitStack() as running:
         try:
-            spec = _completed(ClusterSpec.from_json(sys.stdin.buffer.readline()))
-            ready = _start(spec, running)
-        except (ValueError, RecursionError, ClusterError, OSError) as error:
+            ready = _start(parse_options(sys.stdin.buffer.readline()), running)
+        except START_ERRORS as error:
             is_syntax = isinstance(error, json.JSONDecodeError | RecursionError)
             cause = (
                 "the first line of the standard input must be a JSON object, such as {}" if is_syntax else str(error)
@@ -56,17 +76,6 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _completed(spec: ClusterSpec) -> ClusterSpec:
-    """Return `spec` with the defaults for tests: data in memory and free ports. Raises ValueError."""
-    if spec.restart:
-        raise ValueError("restart has no effect here: the control `node` starts a node again")
-    has_directory = spec.data_dir or not spec.settings.keys().isdisjoint({"log.dirs", "log.dir"})
-    spec = spec._replace(brokers=spec.brokers or None, memory=spec.memory or not has_directory, port=spec.port or 0)
-    spec = spec.for_tests()
-    spec.check_as_arguments()
-    return spec
-
-
 def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     """Start the cluster, and return the JSON object to print.
 
@@ -74,21 +83,11 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     """
     with collector_paused():
         from klamm.testing.cluster_thread import ClusterThread
+        from klamm.testing.embedding.starting import open_to_program
 
         host = ClusterThread(spec, as_processes=False)
     running.callback(host.stop)
-    ready = {**host.ready(), "control": host.open_private_port()}
+    ready = open_to_program(host)
     logging.getLogger("klamm").addHandler(logging.NullHandler())
     gc.freeze()
-    return ready | _for_clients(host, ready["bootstrap_servers"])
-
-
-def _for_clients(host: ClusterThread, servers: str) -> dict[str, dict[str, str]]:
-    if host.preset is None:
-        return {name: {"bootstrap.servers": servers} for name in ("client_config", "client_properties")}
-    from klamm.presets.snippets import java_settings, librdkafka
-
-    return {
-        "client_config": librdkafka(host.preset, servers),
-        "client_properties": java_settings(host.preset, servers),
-    }
+    return ready

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
@@ -46,6 +46,18 @@ class NodeIdentity(Protocol):
 
     @property
     def cluster_id(self) -> str: ...
+
+    @property
+    def pid(self) -> int: ...
+
+    @property
+    def address(self) -> str: ...
+
+    @property
+    def roles(self) -> Sequence[str]: ...
+
+    @property
+    def urls(self) -> Mapping[str, str]: ...
 
 
 class ControlledNode(Protocol):
@@ -96,6 +108,8 @@ class ControlledCluster:
         """Callbacks that save what a running node has recorded, before the node is stopped or killed."""
         self.seed: Seed | None = None
         """The topics, records and schemas that the cluster was started with."""
+        self.client_settings: Mapping[str, Any] = {}
+        """What a private control port tells the programs that attach to it. It can contain passwords."""
         self.on_rules: Callable[[], None] = lambda: None
         """A callback that is called when fault rules are installed.
 

@@ -10,6 +10,7 @@ import threading
 from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Final
+from weakref import WeakKeyDictionary
 
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.node_context import NodeContext, per_engine
@@ -17,6 +18,7 @@ from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.message_summary import errors_in, has_errors
 from klamm.kproto.schema import Message
+from klamm.runtime.io_thread import owner_thread
 from klamm.runtime.reply import Reply
 from klamm.server.network.request_counts import is_node
 from klamm.server.topic_listing import ImageNames
@@ -113,13 +115,13 @@ def failure_row(
 class _Warnings(logging.Handler):
     """Collects the warnings of all nodes in this process.
 
-    Each cluster has its own event loop thread (`loops`), so the thread id tells which cluster a warning belongs to.
+    Each cluster has its own event loop thread, so the thread tells which cluster a warning belongs to. The rows are
+    kept by thread, so that one cluster's warnings never displace another's.
     """
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
-        self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
-        self.loops: set[int] = set()
+        self.rows: WeakKeyDictionary[threading.Thread, deque[ReportRow]] = WeakKeyDictionary()
         self._count = 0
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -130,8 +132,8 @@ class _Warnings(logging.Handler):
             self.handleError(record)
             return
         self._count += 1
-        time_ms, thread = real_time.time_ns() // 1_000_000, threading.get_ident()
-        self.rows.append({"id": (os.getpid(), self._count), "time": time_ms, "thread": thread, "text": text[:500]})
+        row = {"id": (os.getpid(), self._count), "time": real_time.time_ns() // 1_000_000, "text": text[:500]}
+        self.rows.setdefault(owner_thread(), deque(maxlen=_KEPT)).append(row)
         # Python prints warnings to stderr only if no handler exists. This handler must not change that.
         logger: logging.Logger | None = logging.getLogger(record.name)
         while logger is not None and all(handler is self for handler in logger.handlers):
@@ -174,7 +176,6 @@ class _Failures:
 def _begin_report(context: NodeContext) -> None:
     context.broker.request_counts.watch = context.singleton(_Failures).watch
     logging.getLogger("klamm").addHandler(_WARNINGS)
-    _WARNINGS.loops.add(threading.get_ident())
 
 
 @per_engine(lambda engine: engine.clear_report)
@@ -186,7 +187,7 @@ def _clear_report(context: NodeContext) -> None:
 
 @per_engine(lambda engine: engine.report_rows)
 def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRow]]:
-    failures, others = context.singleton(_Failures), _WARNINGS.loops - {threading.get_ident()}
+    failures = context.singleton(_Failures)
     events = [
         {
             "time": event.time_ms,
@@ -195,6 +196,6 @@ def _report_rows(context: NodeContext, since_ms: int) -> dict[str, list[ReportRo
         }
         for event in (context.broker.groups.events.after(0) if context.broker.has_groups else ())
     ]
-    warnings = [row for row in list(_WARNINGS.rows) if row["thread"] not in others and row["time"] >= failures.began_ms]
+    warnings = [row for row in list(_WARNINGS.rows.get(owner_thread(), ())) if row["time"] >= failures.began_ms]
     seen = {"errors": failures.rows, "events": events, "warnings": warnings}
     return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("klamm.control.port")  # a released name, which users configure
 
 _ROOT: Final = "/control"
+_CLUSTER: Final = "/cluster"
 ALLOWED: Final = Response(204)
 _ADMITTED_MAX: Final = 1000
 
@@ -123,6 +124,10 @@ class ControlPort:
                 if request.method not in ("GET", "HEAD"):
                     return _not_allowed("the list of controls takes GET", "GET, HEAD")
                 return _json(200, {name: describe(name) for name in CONTROLS})
+            if request.path.rstrip("/") == _CLUSTER:
+                if request.method not in ("GET", "HEAD"):
+                    return _not_allowed("the cluster's addresses take GET", "GET, HEAD")
+                return _json(200, self._addresses())
             if root != _ROOT:
                 raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
             if request.method != "POST" and name in CONTROLS:
@@ -136,6 +141,11 @@ class ControlPort:
             return _json(200, result)
         except ControlError as error:
             return _error(error)
+
+    def _addresses(self) -> dict[str, Any]:
+        from klamm.control.addresses import describe_cluster
+
+        return describe_cluster(self._cluster, self._cluster.client_settings if self._prefix else {})
 
     async def _array(self, items: Iterable[bytes], before: bytes = b"", after: bytes = b"") -> Response:
         """Join lazily encoded items into a JSON array, pausing regularly so that the event loop is not blocked."""

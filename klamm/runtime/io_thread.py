@@ -80,6 +80,21 @@ class InlineIo:
         pass
 
 
+class _Worker(threading.Thread):
+    def __init__(self, run: Callable[[], None], name: str) -> None:
+        super().__init__(target=run, name=name, daemon=True)
+        self.owner = owner_thread()
+
+
+def owner_thread() -> threading.Thread:
+    """Return the thread that the calling I/O thread works for. On any other thread, return that thread itself.
+
+    If several clusters share a process, this tells which cluster a log record belongs to.
+    """
+    thread = threading.current_thread()
+    return thread.owner if isinstance(thread, _Worker) else thread
+
+
 class _Threads:
     """Base class that delivers job results to the event loop. `post` schedules a callback there from any thread."""
 
@@ -136,7 +151,7 @@ class ThreadIo(_Threads):
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
         if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
+            self._thread = _Worker(self._run, self._name)
             self._thread.start()
         self._unfinished += 1
         self._jobs.put((work, done))
@@ -202,7 +217,7 @@ class LanesIo(_Threads):
             self._lanes[lane] = deque(((work, done),))
             if len(self._threads) < min(len(self._lanes), self._threads_max):
                 name = f"{self._name}-{len(self._threads)}"
-                thread = threading.Thread(target=self._run, name=name, daemon=True)
+                thread = _Worker(self._run, name)
                 self._threads.append(thread)
                 thread.start()
         self._ready.put((lane,))

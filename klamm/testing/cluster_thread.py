@@ -69,12 +69,15 @@ class ClusterThread:
         as_processes: bool,
         kafka: KafkaChoice | None = None,
         on_begin: Callable[[ClusterThread], None] | None = None,
+        environ: Mapping[str, str] | None = None,
     ) -> None:
         """Start the cluster, and wait until all nodes serve. Raises ClusterError.
 
-        `on_begin` gets this object before the wait, so that another thread can stop a slow startup.
+        `on_begin` gets this object before the wait, so that another thread can stop a slow startup. `environ` replaces
+        this process's environment variables for klamm's nodes.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
+        self._environ = environ
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -93,7 +96,14 @@ class ClusterThread:
         if self._error is not None:
             self._thread.join()
             raise _not_started("the cluster", self._error, self._timeout_s) from self._error
+        if self._is_stopped:
+            self._thread.join()
+            raise ClusterError("the cluster was stopped during its startup")
         self.preset, self.control_url = self._runner.preset, self._runner.control_url
+
+    @property
+    def thread(self) -> threading.Thread:
+        return self._thread
 
     @property
     def _timeout_s(self) -> float:
@@ -107,6 +117,10 @@ class ClusterThread:
         if self._error is not None:
             raise self._error
 
+    def begin_stop(self) -> None:
+        """Ask the cluster to stop or to cancel its startup, without waiting for that."""
+        self._end(0)
+
     def nodes(self) -> dict[int, NodeStatus]:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
 
@@ -114,8 +128,13 @@ class ClusterThread:
         """Return the cluster's addresses and nodes, in the JSON format of `klamm start --ready-file`."""
         return self._runner.ready()
 
-    def open_private_port(self, timeout_s: float = -1) -> str:
-        """Open a control port that needs neither TLS nor a login, and return its URL. Raises OSError or ValueError."""
+    def open_private_port(self, timeout_s: float = -1, *, client_settings: Mapping[str, Any] | None = None) -> str:
+        """Open a control port that needs neither TLS nor a login, and return its URL. Raises OSError or ValueError.
+
+        The port gives `client_settings` to the programs that attach to the cluster.
+        """
+        if client_settings is not None:
+            self._controlled.client_settings = client_settings
         return str(self._call(self._runner.open_private_port(), timeout_s=timeout_s))
 
     def start_node(self, node_id: int) -> None:
@@ -251,7 +270,8 @@ class ClusterThread:
             if spec.memory:  # a restarted process must find its data
                 spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
         # These variables are meant for the user's other brokers, not for a test cluster.
-        environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
+        given = os.environ if self._environ is None else self._environ
+        environ = {name: value for name, value in given.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
         plan = plan_cluster(spec, environ, ports)
         if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stalls all nodes at once
             new_node = partial(NodeInProcess, clock=RunningClock(SystemClock(asyncio.get_running_loop())))

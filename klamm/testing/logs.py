@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from klamm import testing
+from klamm.runtime.io_thread import owner_thread
 
 THREAD_NAME: Final = "klamm-cluster"
 _KLAMM: Final = logging.getLogger("klamm")
@@ -28,7 +29,8 @@ class _Gate(logging.Handler):
             logger = logger.parent
         has_level = logger is not _PARENT and logger is not logging.root
         thread = threading.current_thread()
-        is_startup_warning = record.levelno >= logging.WARNING and thread in _started and not _started[thread].is_set()
+        started = _started.get(owner_thread())
+        is_startup_warning = record.levelno >= logging.WARNING and started is not None and not started.is_set()
         # Records from the main thread are never a cluster's. Without any handler, Python prints warnings to stderr.
         if has_level or is_startup_warning or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)

@@ -133,6 +133,10 @@ def test_warnings_belong_to_their_cluster():
         background._call(background._controlled.nodes[1].call(warn, ["the disk is slow"]))
         assert ("the disk is slow", 1) in texts(one, "warnings")
         assert texts(two, "warnings") == []
+        noisy = two._running()
+        for _ in range(510):  # more than a report keeps
+            noisy._call(noisy._controlled.nodes[1].call(warn, ["noise"]))
+        assert ("the disk is slow", 1) in texts(one, "warnings")
 
 
 @pytest.mark.slow

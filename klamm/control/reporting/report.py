@@ -114,7 +114,7 @@ def _is_normal(row: ReportRow, injected: set[str]) -> bool:
 
 def _entries(rows: Sequence[ReportRow]) -> list[Any]:
     """Return rows as `ReportEntry`, without the keys that only klamm itself needs."""
-    return [{key: each for key, each in row.items() if key not in ("id", "thread", "error_names")} for row in rows]
+    return [{key: each for key, each in row.items() if key not in ("id", "error_names")} for row in rows]
 
 
 def _merged(rows: Sequence[ReportRow]) -> list[results.ReportEntry]:

@@ -6,6 +6,7 @@ Levels have Kafka's names. FATAL is Python's CRITICAL; Python has no TRACE, whic
 from __future__ import annotations
 
 import logging
+import threading
 from typing import Final
 
 ROOT: Final = "root"
@@ -19,6 +20,17 @@ LEVELS: Final = {
     "TRACE": logging.DEBUG,
 }
 _NAMES: Final = {number: name for name, number in reversed(LEVELS.items())}
+_of_thread: threading.local | None = None
+
+
+def separate_by_thread() -> None:
+    """Keep the levels that clients set for each thread, instead of applying them to the process's loggers.
+
+    This is for a process that prints no log and runs each cluster on a thread. One cluster's levels then neither show
+    in another cluster, nor remove warnings from its report.
+    """
+    global _of_thread
+    _of_thread = threading.local()
 
 
 def loggers() -> dict[str, str]:
@@ -31,11 +43,18 @@ def loggers() -> dict[str, str]:
 
 
 def _level(logger: logging.Logger) -> str:
-    number = logger.getEffectiveLevel()
+    own, name = {} if _of_thread is None else vars(_of_thread), logger.name
+    while name and not own.get(name):
+        name = name.rpartition(".")[0]
+    number = own[name] if name else logger.getEffectiveLevel()
     return _NAMES.get(number) or min(LEVELS, key=lambda name: abs(LEVELS[name] - number))
 
 
 def set_level(name: str, level: str | None) -> None:
     """Set the level of a logger. If `level` is None, the logger inherits its parent's level."""
     logger = logging.getLogger(_PACKAGE if name == ROOT else name)
-    logger.setLevel(logging.NOTSET if level is None else LEVELS[level])
+    number = logging.NOTSET if level is None else LEVELS[level]
+    if _of_thread is None:
+        logger.setLevel(number)
+    else:
+        vars(_of_thread)[logger.name] = number

@@ -1,0 +1,4 @@
+"""Runs clusters for the tests of a program in another language. `klamm embed` is the command.
+
+Begin with `starting.py`, which starts one cluster. `shared.py` serves many clusters from one process.
+"""

@@ -1,0 +1,223 @@
+"""`klamm embed --shared`: starts and stops independent clusters in one process, on request.
+
+The main thread only reads requests. Each cluster has a thread that waits for its startup and shutdown, so a slow
+cluster delays no other. docs/guides/other-languages.md describes the messages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import json
+import logging
+import re
+import sys
+import threading
+import time
+import traceback
+from collections import deque
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, TextIO
+from weakref import WeakKeyDictionary
+
+from klamm import __version__
+from klamm.launch.spec import ClusterSpec
+from klamm.runtime.io_thread import owner_thread
+from klamm.schemas.exact_json import Number, write_exact
+from klamm.server.config import log_levels
+from klamm.system.collector import collector_paused
+from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
+from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
+from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
+
+_EXIT_S: Final = TIMEOUT_S + 5
+"""The time that the clusters get to stop when the input has closed."""
+_COLLECTION_PAUSE: Final = 20
+"""The pause after a garbage collection, as a multiple of its duration."""
+_WARNINGS_MAX: Final = 1000
+_FORMS: Final = 'a request must be a JSON object such as {"id": 1, "start": {}} or {"id": 1, "stop": true}'
+_KEYS: Final[Mapping[str, Mapping[str, type]]] = {
+    "start": {"id": int, "start": dict, "directory": str, "environment": dict},
+    "stop": {"id": int, "stop": bool},
+}
+
+
+def serve(lines: Iterable[bytes], output: TextIO) -> None:
+    """Respond to requests until the input ends or the process is asked to exit. Then stop all clusters."""
+    clusters = _Clusters(output)
+    clusters.send({"version": __version__})
+    _warm_up()
+    sys.setswitchinterval(0.001)  # after each system call, a cluster can wait this long for a busy one
+    threading.Thread(target=clusters.collect_garbage, name="klamm-collector", daemon=True).start()
+    with contextlib.suppress(KeyboardInterrupt):
+        for line in lines:
+            if line.strip():
+                clusters.handle(line)
+    clusters.stop_all()
+
+
+def _warm_up() -> None:
+    """Start and stop a cluster, so that its modules are imported once, and garbage collection can skip them."""
+    with collector_paused(), contextlib.suppress(*START_ERRORS), contextlib.ExitStack() as running:
+        host = ClusterThread(parse_options("{}"), as_processes=False)
+        running.callback(host.stop)
+        open_to_program(host)
+    gc.freeze()
+
+
+def _parse(line: bytes) -> dict[str, Any]:
+    """Parse a request, and check its keys. Raises ValueError."""
+    try:
+        request = json.loads(line, parse_float=Number, parse_constant=Number)
+    except (ValueError, RecursionError):
+        raise ValueError(_FORMS) from None
+    if not isinstance(request, dict) or "id" not in request or not ("start" in request or request.get("stop")):
+        raise ValueError(_FORMS)
+    types = _KEYS["start" if "start" in request else "stop"]
+    for name, value in request.items():
+        if type(value) is not types.get(name):
+            raise ValueError(f"{'invalid' if name in types else 'unknown'} key {name!r}: {_FORMS}")
+    if not all(isinstance(text, str) for text in request.get("environment", {}).values()):
+        raise ValueError("environment must be a mapping of names to strings")
+    return request
+
+
+def _id_in(line: bytes) -> int | None:
+    """Return the id of a request that may be invalid, so that the error reaches the caller who is waiting."""
+    with contextlib.suppress(ValueError, RecursionError, TypeError, KeyError):
+        return number if type(number := json.loads(line)["id"]) is int else None
+    found = re.match(rb'\s*\{\s*"id"\s*:\s*(\d{1,18})\s*,', line)
+    return int(found[1]) if found else None
+
+
+class _StartupWarnings(logging.Handler):
+    """Keeps each cluster's warnings, by the cluster's thread. `klamm.testing.logs` passes on only those of startup."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.texts = WeakKeyDictionary[threading.Thread, deque[str]]()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.texts.setdefault(owner_thread(), deque(maxlen=_WARNINGS_MAX)).append(self.format(record))
+
+
+class _Cluster:
+    """A cluster from its start request until it has stopped."""
+
+    def __init__(self) -> None:
+        self.host: ClusterThread | None = None
+        self.stopping = threading.Event()
+        self._lock = threading.Lock()
+        self._is_starting = True
+
+    def start(self, spec: ClusterSpec, environ: Mapping[str, str]) -> dict[str, Any]:
+        """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
+        host = ClusterThread(spec, as_processes=False, environ=environ, on_begin=self._begin)
+        try:
+            with self._lock:
+                self._is_starting = False
+                if self.stopping.is_set():
+                    raise ValueError("the cluster was stopped during its startup")
+            return open_to_program(host)
+        except BaseException:
+            host.stop()
+            raise
+
+    def _begin(self, host: ClusterThread) -> None:
+        self.host = host
+        if self.stopping.is_set():
+            host.begin_stop()
+
+    def begin_stop(self) -> None:
+        with self._lock:
+            self.stopping.set()
+            if self._is_starting and self.host is not None:
+                self.host.begin_stop()
+
+
+class _Clusters:
+    """The clusters of this process, by the ids that the program has chosen."""
+
+    def __init__(self, output: TextIO) -> None:
+        self._output, self._writing = output, threading.Lock()
+        self._clusters: dict[int, _Cluster] = {}
+        self._changed = threading.Condition()
+        self._has_garbage = False
+        self._surroundings, self._warnings = Surroundings(), _StartupWarnings()
+        logging.root.addHandler(self._warnings)
+        logging.lastResort = None  # later warnings are in each cluster's report
+        log_levels.separate_by_thread()
+
+    def send(self, response: Mapping[str, Any]) -> None:
+        with self._writing, contextlib.suppress(OSError, ValueError):  # the program has exited
+            print(json.dumps(response), file=self._output, flush=True)
+
+    def handle(self, line: bytes) -> None:
+        try:
+            request = _parse(line)
+            with self._changed:
+                if "start" in request:
+                    self._start(request)
+                elif request["id"] in self._clusters:
+                    self._clusters[request["id"]].begin_stop()
+                else:
+                    raise ValueError(f"no cluster has the id {request['id']}")
+        except NeedsNewProcess as error:
+            self.send({"id": _id_in(line), "error": str(error), "needs_new_process": True})
+        except (ValueError, RuntimeError) as error:  # RuntimeError: the process cannot start another thread
+            self.send({"id": _id_in(line), "error": str(error)})
+
+    def _start(self, request: Mapping[str, Any]) -> None:
+        number, cluster = request["id"], _Cluster()
+        if number in self._clusters:
+            raise ValueError(f"the id {number} belongs to a running cluster: choose another one")
+        environ = self._surroundings.environment(request.get("environment"))
+        self._surroundings.enter(request.get("directory"), is_idle=not self._clusters)
+        arguments = number, cluster, request["start"], environ
+        threading.Thread(target=self._run, args=arguments, name="klamm-embed", daemon=True).start()
+        self._clusters[number] = cluster
+
+    def _run(self, number: int, cluster: _Cluster, options: Mapping[str, Any], environ: Mapping[str, str]) -> None:
+        last: dict[str, Any] = {"stopped": True}
+        try:
+            try:
+                ready = cluster.start(parse_options(write_exact(options)), environ)
+            except START_ERRORS as error:
+                last = {"error": str(error), "warnings": self._take_warnings(cluster)}
+            else:
+                self.send({"id": number, "ready": ready, "warnings": self._take_warnings(cluster)})
+                cluster.stopping.wait()
+                assert cluster.host is not None
+                cluster.host.stop()
+        except Exception as error:
+            last = {"error": f"klamm has failed: {error!r}", "warnings": [traceback.format_exc().rstrip()]}
+        cluster.host = None
+        with self._changed:
+            del self._clusters[number]
+            if not self._clusters:
+                self._surroundings.leave()
+            self.send({"id": number, **last})
+            self._has_garbage = True
+            self._changed.notify_all()
+
+    def _take_warnings(self, cluster: _Cluster) -> list[str]:
+        return [] if cluster.host is None else list(self._warnings.texts.pop(cluster.host.thread, ()))
+
+    def collect_garbage(self) -> None:
+        """Free the stopped clusters, whose reference cycles can hold all their records. Never returns."""
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._has_garbage)
+                self._has_garbage = False
+            began_s = time.thread_time()
+            gc.collect()
+            with self._changed:
+                if not self._clusters and not self._has_garbage:
+                    gc.freeze()  # only modules and caches are left, so later collections can skip them
+            time.sleep(_COLLECTION_PAUSE * (time.thread_time() - began_s))
+
+    def stop_all(self) -> None:
+        with self._changed:
+            for cluster in self._clusters.values():
+                cluster.begin_stop()
+            self._changed.wait_for(lambda: not self._clusters, _EXIT_S)

@@ -1,0 +1,44 @@
+"""Starts a cluster with the defaults of `klamm embed`, and describes it to the program that asked for it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.errors import ClusterError
+from klamm.launch.spec import ClusterSpec
+
+if TYPE_CHECKING:
+    from klamm.testing.cluster_thread import ClusterThread
+
+START_ERRORS: Final = (ValueError, RecursionError, ClusterError, OSError)
+"""The exceptions that invalid options and failed startups raise."""
+
+
+def parse_options(text: str | bytes) -> ClusterSpec:
+    """Parse cluster options, and add the defaults for tests: data in memory and free ports. Raises ValueError."""
+    spec = ClusterSpec.from_json(text)
+    if spec.restart:
+        raise ValueError("restart has no effect here: the control `node` starts a node again")
+    has_directory = spec.data_dir or not spec.settings.keys().isdisjoint({"log.dirs", "log.dir"})
+    spec = spec._replace(brokers=spec.brokers or None, memory=spec.memory or not has_directory, port=spec.port or 0)
+    spec = spec.for_tests()
+    spec.check_as_arguments()
+    return spec
+
+
+def open_to_program(host: ClusterThread) -> dict[str, Any]:
+    """Open a started cluster's private control port. Return its URL, the addresses and the client settings."""
+    ready = host.ready()
+    settings = _client_settings(host, ready["bootstrap_servers"])
+    return {**ready, "control": host.open_private_port(client_settings=settings), **settings}
+
+
+def _client_settings(host: ClusterThread, servers: str) -> dict[str, dict[str, str]]:
+    if host.preset is None:
+        return {name: {"bootstrap.servers": servers} for name in ("client_config", "client_properties")}
+    from klamm.presets.snippets import java_settings, librdkafka
+
+    return {
+        "client_config": librdkafka(host.preset, servers),
+        "client_properties": java_settings(host.preset, servers),
+    }
