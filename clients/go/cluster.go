@@ -4,17 +4,14 @@
 //	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.BootstrapServers()...))
 //
 // It runs the program that the variable KLAMM_EXECUTABLE names, or else the klamm on PATH.
-// That process ends with the test's process, also if that is killed.
+// One such process serves all clusters. It ends with the test's process, also if that is killed.
 package klamm
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -38,13 +35,13 @@ const (
 type Cluster struct {
 	ready   ready
 	client  *http.Client
-	process *exec.Cmd
-	input   io.Closer
+	end     func() error // stops the cluster, or detaches from it
 	closing sync.Once
 
 	mu           sync.Mutex
 	watches      []*watch // the tests that are running
 	rules        []rule   // those that have not been checked
+	addedRules   []FaultID
 	applications []*Application
 	waits        []*wait
 	isClosed     bool
@@ -70,7 +67,8 @@ type Services struct {
 	Registry, Rest, Metrics, Console, HTTP string
 }
 
-// A Node is a broker, a controller, or both. All nodes are in one process.
+// A Node is a broker, a controller, or both. All nodes are in one process,
+// which also serves other clusters unless [Options.OwnProcess] is set.
 type Node struct {
 	ID, PID int
 	Address string
@@ -90,11 +88,7 @@ func Start(t testing.TB, options ...Options) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	c.closeAfter(t)
 	for i := range c.rules {
 		c.rules[i].isOfTest = true
 	}
@@ -112,41 +106,21 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A transport of its own has no proxy, and tests do not replace it.
-	c := &Cluster{process: exec.Command(program, "embed"), client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
-	c.process.Stderr = os.Stderr
-	input, inputErr := c.process.StdinPipe()
-	output, outputErr := c.process.StdoutPipe()
-	if err = errors.Join(inputErr, outputErr); err == nil {
-		err = c.process.Start()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("klamm: cannot run %s: %w", program, err)
-	}
-	c.input = input
-	lines := make(chan []byte, 1)
-	go func() {
-		_, _ = input.Write(append(spec, '\n')) // if this fails, no line comes
-		line, _ := bufio.NewReader(output).ReadBytes('\n')
-		lines <- line
-	}()
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(options.StartTimeout, startTimeout))
 	defer cancel()
-	select {
-	case <-ctx.Done():
-		_ = c.end(0)
-		return nil, fmt.Errorf("klamm: the cluster was not ready in time (StartTimeout): %w", ctx.Err())
-	case line := <-lines:
-		if json.Unmarshal(line, &c.ready) != nil || c.ready.Control == "" {
-			_ = c.end(stopTimeout)
-			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, c.process.ProcessState)
-			return nil, fmt.Errorf("klamm did not start: %s", cmp.Or(c.ready.Error, cause))
-		}
+	c := newCluster()
+	if c.ready, c.end, err = startCluster(ctx, program, spec, options.OwnProcess); err != nil {
+		return nil, err
 	}
 	for i := range len(options.Faults) + len(options.Rules) {
 		c.added(FaultID(i + 1))
 	}
 	return c, nil
+}
+
+func newCluster() *Cluster {
+	// A transport of its own has no proxy, and tests do not replace it.
+	return &Cluster{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 }
 
 func executable() (string, error) {
@@ -176,7 +150,7 @@ func (c *Cluster) Nodes() []Node { return slices.Clone(c.ready.Nodes) }
 // Services returns the URLs of the HTTP services.
 func (c *Cluster) Services() Services { return c.ready.Services }
 
-// Close stops the applications and ends the cluster. Later calls return nil.
+// Close stops the applications and ends the cluster, or detaches from an attached one. Later calls return nil.
 // It returns an error if a rule never applied, a rule's control has failed, or an application or klamm has crashed.
 func (c *Cluster) Close() (err error) {
 	c.closing.Do(func() {
@@ -184,24 +158,24 @@ func (c *Cluster) Close() (err error) {
 		due := c.take(func(rule) bool { return true })
 		c.isClosed = true
 		c.mu.Unlock()
-		err = errors.Join(c.check(due), c.stopApplications(func(*Application) bool { return true }), c.end(stopTimeout))
+		err = errors.Join(c.check(due), c.stopApplications(func(*Application) bool { return true }), c.end())
 	})
 	return err
 }
 
-func (c *Cluster) end(patience time.Duration) error {
-	_ = c.input.Close()
-	defer time.AfterFunc(patience, func() { _ = c.process.Process.Kill() }).Stop()
-	if err := c.process.Wait(); err != nil {
-		return fmt.Errorf("klamm ended with %w", err)
-	}
-	return nil
+func (c *Cluster) closeAfter(t testing.TB) {
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func (c *Cluster) added(id FaultID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.rules = append(c.rules, rule{id, len(c.watches) > 0})
+	c.addedRules = append(c.addedRules, id)
 }
 
 // take removes the rules that are due. The caller holds the lock.

@@ -183,9 +183,12 @@ func TestAStartThatFailsNamesTheCause(t *testing.T) {
 	contains(t, failure(klamm.Options{StartTimeout: 50 * time.Millisecond}), "not ready in time")
 }
 
-func TestTheClusterAndItsApplicationsEndWithATestThatIsKilled(t *testing.T) {
+func TestTwentyClustersAndAnApplicationEndWithATestThatIsKilled(t *testing.T) {
 	if os.Getenv("IS_KILLED") != "" {
 		command := klamm.Command{Args: []string{"sh", "-c", `sleep 300 >"$HELD" & wait`}}
+		for range 19 {
+			klamm.Start(t)
+		}
 		must(klamm.Start(t).RunCommand(command))
 		fmt.Fprintln(os.Stderr, "ready")
 		time.Sleep(time.Hour)

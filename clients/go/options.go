@@ -56,6 +56,8 @@ type Options struct {
 
 	// StartTimeout is two minutes by default.
 	StartTimeout time.Duration `json:"-"`
+	// OwnProcess gives the cluster a new process, for a test that sends signals to [Node.PID] or needs another core.
+	OwnProcess bool `json:"-"`
 }
 
 // spec returns the line that "klamm embed" reads.

@@ -1,0 +1,77 @@
+package klamm
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"time"
+)
+
+// A child is a running "klamm embed". It exits when its input closes.
+type child struct {
+	cmd    *exec.Cmd
+	input  io.WriteCloser
+	output *bufio.Reader
+}
+
+func startChild(program string, args ...string) (*child, error) {
+	cmd := exec.Command(program, args...)
+	cmd.Stderr = os.Stderr
+	input, inputErr := cmd.StdinPipe()
+	output, outputErr := cmd.StdoutPipe()
+	err := errors.Join(inputErr, outputErr)
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("klamm: cannot run %s: %w", program, err)
+	}
+	return &child{cmd, input, bufio.NewReader(output)}, nil
+}
+
+// end closes the input and waits for the exit. It kills a process that takes longer than patience.
+func (p *child) end(patience time.Duration) error {
+	_ = p.input.Close()
+	defer time.AfterFunc(patience, func() { _ = p.cmd.Process.Kill() }).Stop()
+	if err := p.cmd.Wait(); err != nil {
+		return fmt.Errorf("klamm ended with %w", err)
+	}
+	return nil
+}
+
+// startInOwnProcess starts a cluster in a new process, and returns it with the function that stops it.
+func startInOwnProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
+	p, err := startChild(program, "embed")
+	if err != nil {
+		return ready{}, nil, err
+	}
+	lines := make(chan []byte, 1)
+	go func() {
+		_, _ = p.input.Write(append(spec, '\n')) // if this fails, no line comes
+		line, _ := p.output.ReadBytes('\n')
+		lines <- line
+	}()
+	select {
+	case <-ctx.Done():
+		_ = p.end(0)
+		return ready{}, nil, notReadyInTime(ctx)
+	case line := <-lines:
+		var cluster ready
+		if json.Unmarshal(line, &cluster) != nil || cluster.Control == "" {
+			_ = p.end(stopTimeout)
+			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, p.cmd.ProcessState)
+			return ready{}, nil, fmt.Errorf("klamm did not start: %s", cmp.Or(cluster.Error, cause))
+		}
+		return cluster, func() error { return p.end(stopTimeout) }, nil
+	}
+}
+
+func notReadyInTime(ctx context.Context) error {
+	return fmt.Errorf("klamm: the cluster was not ready in time (StartTimeout): %w", ctx.Err())
+}

@@ -1,0 +1,167 @@
+package klamm_test
+
+// These tests are not parallel, because they change the environment or kill the shared process.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	klamm "klamm.dev/klamm/clients/go"
+)
+
+func pid(c *klamm.Cluster) int { return c.Nodes()[0].PID }
+
+func isAlive(pid int) bool { return must(os.FindProcess(pid)).Signal(syscall.Signal(0)) == nil }
+
+// standardError returns what a function prints there.
+func standardError(t *testing.T, function func()) string {
+	file, before := must(os.Create(filepath.Join(t.TempDir(), "stderr"))), os.Stderr
+	defer file.Close()
+	os.Stderr = file
+	defer func() { os.Stderr = before }()
+	function()
+	return string(must(os.ReadFile(file.Name())))
+}
+
+// useScript makes a shell script the program, in which $klamm is the real one.
+func useScript(t *testing.T, text string) {
+	script := filepath.Join(t.TempDir(), "klamm")
+	ok(os.WriteFile(script, []byte(fmt.Sprintf("#!/bin/sh\nklamm='%s'\n%s", os.Getenv("KLAMM_EXECUTABLE"), text)), 0o755))
+	t.Setenv("KLAMM_EXECUTABLE", script)
+}
+
+func TestClustersShareAProcess(t *testing.T) {
+	ctx, clusters := context.Background(), make([]*klamm.Cluster, 8)
+	var starts sync.WaitGroup
+	for i := range clusters {
+		starts.Add(1)
+		go func() {
+			defer starts.Done()
+			clusters[i] = must(klamm.Launch(ctx, klamm.Options{Topics: []string{fmt.Sprint("t", i)}}))
+		}()
+	}
+	starts.Wait()
+	for i, c := range clusters {
+		equal(t, pid(c), pid(clusters[0]))
+		equal(t, status(c.Records(ctx, fmt.Sprint("t", i))), 0)
+		equal(t, status(c.Records(ctx, fmt.Sprint("t", i+1))), 404)
+		ok(c.Close())
+		_, err := net.Dial("tcp", c.BootstrapServers()[0])
+		equal(t, errors.Is(err, syscall.ECONNREFUSED), true)
+	}
+	t.Setenv("BROKERS_OF_THIS_TEST", "a")
+	contains(t, standardError(t, func() {
+		equal(t, pid(klamm.Start(t, klamm.Options{Settings: map[string]string{"zookeeper.connect": "zk:1"}})), pid(clusters[0]))
+	}), "zookeeper.connect")
+	equal(t, pid(klamm.Start(t, klamm.Options{OwnProcess: true})) != pid(clusters[0]), true)
+	t.Setenv("KLAMM_OWN_PROCESS", "1")
+	equal(t, pid(klamm.Start(t)) != pid(clusters[0]), true)
+}
+
+func TestTheIdleProcessNeedsNoGoroutine(t *testing.T) {
+	ok(must(klamm.Launch(context.Background(), klamm.Options{})).Close())
+	stacks := make([]byte, 1<<20)
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
+		text := string(stacks[:runtime.Stack(stacks, true)])
+		if !strings.Contains(text, "clients/go.") && !strings.Contains(text, "os/exec") {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(text)
+		}
+	}
+}
+
+func TestAKilledProcessIsReplaced(t *testing.T) {
+	killed := must(klamm.Launch(context.Background(), klamm.Options{}))
+	ok(must(os.FindProcess(pid(killed))).Kill())
+	equal(t, pid(klamm.Start(t)) != pid(killed), true)
+	contains(t, killed.Close(), "klamm ended unexpectedly")
+	equal(t, isAlive(pid(killed)), false)
+}
+
+func TestRelativePathsFollowTheWorkingDirectory(t *testing.T) {
+	ctx := context.Background()
+	earlier := must(klamm.Launch(ctx, klamm.Options{}))
+	defer func(before string) { ok(os.Chdir(before)) }(must(os.Getwd()))
+	ok(os.Chdir(t.TempDir()))
+	ok(os.WriteFile("seed.json", []byte(`{"topics": [{"name": "here"}]}`), 0o644))
+	must(klamm.Start(t, klamm.Options{Seed: "seed.json"}).Records(ctx, "here"))
+	ok(earlier.Reset(ctx))
+	ok(earlier.Close())
+	equal(t, isAlive(pid(earlier)), false)
+}
+
+func TestAStartThatIsCanceledLeavesTheOthersRunning(t *testing.T) {
+	other := klamm.Start(t)
+	_, err := klamm.Launch(context.Background(), klamm.Options{Brokers: 3, StartTimeout: time.Microsecond})
+	contains(t, err, "not ready in time")
+	ok(other.Reset(context.Background()))
+}
+
+func TestAnOlderProgramWorksWithAWarning(t *testing.T) {
+	t.Run("without the flag", func(t *testing.T) {
+		useScript(t, `[ $# = 1 ] || exit 2; exec "$klamm" "$@"`)
+		printed := standardError(t, func() { equal(t, pid(klamm.Start(t)) != pid(klamm.Start(t)), true) })
+		equal(t, strings.Count(printed, "is older than this package"), 1)
+	})
+	t.Run("with the flag", func(t *testing.T) {
+		useScript(t, `echo '{"version": "0.1.10"}'; exec "$klamm" "$@"`)
+		contains(t, standardError(t, func() { klamm.Start(t) }), "has version 0.1.10, but this package needs "+klamm.Version)
+	})
+}
+
+func TestAttach(t *testing.T) {
+	ctx := context.Background()
+	if os.Getenv("IS_ATTACHED") != "" {
+		c := klamm.Attach(t)
+		contains(t, c.ClientConfig(), "sasl.password")
+		ok(c.CreateTopic(ctx, "theirs", klamm.TopicOptions{}))
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, Name: "unused"}))
+		must(c.Fault(ctx, klamm.Rule{Do: klamm.Hold, Name: "optional", Optional: true}))
+		return
+	}
+	owner := klamm.Start(t, klamm.Options{Secure: "scram", Registry: klamm.FreePort})
+	child := exec.Command(os.Args[0], "-test.run=^TestAttach$")
+	child.Env = append(os.Environ(), "IS_ATTACHED=1", "KLAMM_CONTROL="+owner.ControlURL())
+	output, err := child.CombinedOutput()
+	contains(t, err, "exit status 1")
+	contains(t, string(output), "fault 1 (unused) never applied")
+	contains(t, string(output), "what klamm saw")
+	equal(t, strings.Contains(string(output), "want"), false)
+
+	attached := must(klamm.Connect(ctx, owner.ControlURL()+"/"))
+	describe := func(c *klamm.Cluster) []any { return []any{c.ID(), c.Nodes(), c.Services(), c.ClientConfig()} }
+	equal(t, describe(attached), describe(owner))
+	ok(attached.Close())
+	must(owner.Records(ctx, "theirs"))
+	var cleared struct{ Rules []any }
+	ok(owner.Control(ctx, "clear", nil, &cleared))
+	equal(t, cleared.Rules, []any{})
+}
+
+func TestAnAttachThatFailsNamesTheCause(t *testing.T) {
+	failure := func(url string) error {
+		_, err := klamm.Connect(context.Background(), url)
+		return err
+	}
+	t.Setenv("KLAMM_CONTROL", "")
+	contains(t, failure(""), "set KLAMM_CONTROL")
+	contains(t, failure("https://127.0.0.1:1"), "must be such as")
+	c := klamm.Start(t, klamm.Options{Registry: klamm.FreePort})
+	contains(t, failure(c.Services().Registry), "not a control port")
+	contains(t, failure(c.ControlURL()[:len(c.ControlURL())-1]), "needs the whole URL")
+	ok(c.Close())
+	contains(t, failure(c.ControlURL()), "no control port responds")
+	equal(t, strings.Contains(failure(c.ControlURL()).Error(), filepath.Base(c.ControlURL())), false)
+}

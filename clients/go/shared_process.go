@@ -1,0 +1,254 @@
+package klamm
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A sharedProcess is a running "klamm embed --shared", which serves many clusters.
+// While no request is waiting, it has no goroutine that a leak detector could report.
+type sharedProcess struct {
+	*child
+	program string
+
+	// The lock of shared guards these fields.
+	lastID, users        int
+	waiting              map[int]chan response // a channel is closed if the output ends
+	written              chan struct{}         // closed when the latest request has been written
+	isReading, isGreeted bool
+	hasEnded, isRetired  bool
+}
+
+var shared struct {
+	sync.Mutex
+	current *sharedProcess // it gets the new clusters
+	older   []string       // the programs that lack --shared
+}
+
+type request struct {
+	ID          int               `json:"id"`
+	Start       json.RawMessage   `json:"start,omitempty"`
+	Stop        bool              `json:"stop,omitempty"`
+	Directory   string            `json:"directory,omitempty"`
+	Environment map[string]string `json:"environment,omitempty"`
+}
+
+type response struct {
+	ID              int
+	Ready           *ready
+	Version, Error  string
+	Warnings        []string
+	NeedsNewProcess bool `json:"needs_new_process"`
+}
+
+var (
+	errEnded     = errors.New("klamm ended unexpectedly, with all clusters of its process")
+	errNotShared = errors.New("the program lacks --shared")
+)
+
+// startCluster starts a cluster in the shared process if possible, and returns it with the function that stops it.
+func startCluster(ctx context.Context, program string, spec []byte, ownProcess bool) (ready, func() error, error) {
+	shared.Lock()
+	isOlder := slices.Contains(shared.older, program)
+	shared.Unlock()
+	if ownProcess || isOlder || os.Getenv("KLAMM_OWN_PROCESS") == "1" {
+		return startInOwnProcess(ctx, program, spec)
+	}
+	cluster, stop, err := startInSharedProcess(ctx, program, spec)
+	if !errors.Is(err, errNotShared) {
+		return cluster, stop, err
+	}
+	if cluster, stop, err = startInOwnProcess(ctx, program, spec); err == nil {
+		shared.Lock()
+		defer shared.Unlock()
+		if !slices.Contains(shared.older, program) {
+			shared.older = append(shared.older, program)
+			fmt.Fprintf(os.Stderr, "klamm: %s is older than this package, so each cluster needs a new process: upgrade it\n", program)
+		}
+	}
+	return cluster, stop, err
+}
+
+func startInSharedProcess(ctx context.Context, program string, spec []byte) (ready, func() error, error) {
+	for {
+		p, id, isNew, err := useSharedProcess(program)
+		if err != nil {
+			return ready{}, nil, err
+		}
+		directory, _ := os.Getwd()
+		result, err := p.call(ctx, request{ID: id, Start: spec, Directory: directory, Environment: environment()})
+		if result.Ready != nil {
+			return *result.Ready, func() error { return p.stop(id) }, nil
+		}
+		isUnfit := err != nil || result.NeedsNewProcess
+		if ctx.Err() != nil {
+			p.send(request{ID: id, Stop: true})
+		}
+		p.release(isUnfit)
+		switch {
+		case errors.Is(err, errNotShared):
+			return ready{}, nil, err
+		case isUnfit && ctx.Err() != nil:
+			return ready{}, nil, notReadyInTime(ctx)
+		case isUnfit && !isNew: // an earlier test has killed the process, or has other variables
+			continue
+		case err != nil:
+			return ready{}, nil, fmt.Errorf("klamm did not start: %w", err)
+		}
+		return ready{}, nil, fmt.Errorf("klamm did not start: %s", result.Error)
+	}
+}
+
+// useSharedProcess returns the process for a new cluster and an id for that cluster. The caller must release the process.
+func useSharedProcess(program string) (p *sharedProcess, id int, isNew bool, err error) {
+	shared.Lock()
+	defer shared.Unlock()
+	if p = shared.current; p == nil || p.program != program {
+		if p != nil {
+			p.retire()
+		}
+		started, err := startChild(program, "embed", "--shared")
+		if err != nil {
+			return nil, 0, false, err
+		}
+		p, isNew = &sharedProcess{child: started, program: program, waiting: map[int]chan response{}}, true
+		shared.current = p
+	}
+	p.users++
+	p.lastID++
+	return p, p.lastID, isNew, nil
+}
+
+// release ends a use of the process. With isUnfit, later clusters get a new process.
+func (p *sharedProcess) release(isUnfit bool) {
+	shared.Lock()
+	defer shared.Unlock()
+	if p.users--; isUnfit || p.isRetired {
+		p.retire()
+	}
+}
+
+// retire keeps new clusters away from the process, and ends it once it has none. The caller holds the lock.
+func (p *sharedProcess) retire() {
+	if p.isRetired = true; shared.current == p {
+		shared.current = nil
+	}
+	if p.users == 0 {
+		_ = p.end(0)
+	}
+}
+
+func (p *sharedProcess) stop(id int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout+5*time.Second)
+	defer cancel()
+	result, err := p.call(ctx, request{ID: id, Stop: true})
+	p.release(err != nil)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("klamm: the cluster did not stop within %v", stopTimeout)
+	} else if result.Error != "" {
+		return errors.New(result.Error)
+	}
+	return err
+}
+
+// call sends a request, and waits for its response. It prints the response's warnings.
+func (p *sharedProcess) call(ctx context.Context, r request) (response, error) {
+	responses := make(chan response, 1)
+	shared.Lock()
+	if p.hasEnded {
+		close(responses)
+	} else if p.waiting[r.ID] = responses; !p.isReading {
+		p.isReading = true
+		go p.read()
+	}
+	shared.Unlock()
+	p.send(r)
+	select {
+	case <-ctx.Done():
+		return response{}, ctx.Err()
+	case result, ok := <-responses:
+		for _, warning := range result.Warnings {
+			fmt.Fprintln(os.Stderr, warning)
+		}
+		if ok {
+			return result, nil
+		}
+	}
+	shared.Lock()
+	defer shared.Unlock()
+	if !p.isGreeted {
+		return response{}, errNotShared
+	}
+	return response{}, errEnded
+}
+
+// send writes a request in the background, because a process that hangs does not read.
+func (p *sharedProcess) send(r request) {
+	line, _ := json.Marshal(r)
+	shared.Lock()
+	defer shared.Unlock()
+	previous, written := p.written, make(chan struct{})
+	p.written = written
+	go func() {
+		defer close(written)
+		if previous != nil {
+			<-previous
+		}
+		_, _ = p.input.Write(append(line, '\n')) // if this fails, the output ends too
+	}()
+}
+
+// read delivers responses until no request is waiting.
+func (p *sharedProcess) read() {
+	for isNeeded := true; isNeeded; {
+		var result response
+		line, err := p.output.ReadBytes('\n')
+		isValid := err == nil && json.Unmarshal(line, &result) == nil
+		shared.Lock()
+		switch {
+		case !isValid || (!p.isGreeted && result.Version == ""):
+			p.hasEnded = true
+			for _, responses := range p.waiting {
+				close(responses)
+			}
+			clear(p.waiting)
+		case !p.isGreeted:
+			if p.isGreeted = true; isBefore(result.Version, Version) {
+				fmt.Fprintf(os.Stderr, "klamm: %s has version %s, but this package needs %s: upgrade it\n", p.program, result.Version, Version)
+			}
+		case p.waiting[result.ID] != nil:
+			p.waiting[result.ID] <- result
+			delete(p.waiting, result.ID)
+		}
+		isNeeded = len(p.waiting) > 0
+		p.isReading = isNeeded
+		shared.Unlock()
+	}
+}
+
+// isBefore compares two versions such as "0.10.1" by their first three numbers.
+func isBefore(version, other string) bool {
+	numbers := func(text string) []int {
+		parts := make([]int, 3)
+		_, _ = fmt.Sscanf(text, "%d.%d.%d", &parts[0], &parts[1], &parts[2])
+		return parts
+	}
+	return slices.Compare(numbers(version), numbers(other)) < 0
+}
+
+func environment() map[string]string {
+	variables := map[string]string{}
+	for _, variable := range os.Environ() {
+		if name, value, _ := strings.Cut(variable, "="); name != "" {
+			variables[name] = value
+		}
+	}
+	return variables
+}
