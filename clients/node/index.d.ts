@@ -1,7 +1,14 @@
 /// <reference types="node" />
 
-/** Starts a cluster in a child process, which ends with `stop()` or with this process. */
+/** Starts a cluster, which ends with `stop()` or with this process. One child process serves all clusters. */
 export function start(options?: StartOptions): Promise<Cluster>;
+
+/**
+ * Attaches to a cluster that something else has started, such as a `globalSetup`. `stop()` then only detaches.
+ * `controlUrl` comes from `Cluster.controlUrl` or `klamm start --control`, and defaults to the variable KLAMM_CONTROL.
+ * Rejects if no control port responds there, or if the port needs TLS or a login.
+ */
+export function attach(controlUrl?: string | URL): Promise<Cluster>;
 
 /** The options of `klamm start`. By default there is one broker, in memory and on free ports. */
 export interface Options {
@@ -52,6 +59,8 @@ export interface StartOptions extends Omit<Options, "topics" | "seed" | "faults"
   seed?: string | Seed;
   /** Rules such as `{ do: "delay", api: "Fetch", ms: 200 }`. By default, their hits have no limit. */
   faults?: readonly (string | ({ do: Action } & RuleKeys))[];
+  /** Gives the cluster a new process, for a test that sends signals to a node's `pid` or needs another core. */
+  ownProcess?: boolean;
 }
 
 /** A topic that exists from the start, and again after each reset. */
@@ -91,6 +100,9 @@ export interface Cluster extends AsyncDisposable {
   /** The same as a list, as kafkajs takes it. */
   readonly brokers: string[];
   readonly clusterId: string;
+  /** The URL with which another process can `attach`. It contains a secret. */
+  readonly controlUrl: string;
+  /** Unless `ownProcess` is set, the process `pid` also serves other clusters. */
   readonly nodes: { id: number; pid: number; address: string; roles: string[] }[];
   /** The settings for librdkafka, with those of `secure`. */
   readonly clientConfig: Record<string, string>;
@@ -208,7 +220,7 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<{ rejoinedMembers: number; clusterId?: string; deleted?: { topics: string[] }; text?: string }>;
   /** Runs a control by its name. */
   control(name: string, args?: Record<string, unknown>): Promise<unknown>;
-  /** Stops the applications, and resolves when the process has ended. It can be called again. */
+  /** Stops the applications, and resolves when the cluster has stopped, or is detached. It can be called again. */
   stop(): Promise<void>;
 }
 

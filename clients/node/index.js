@@ -3,7 +3,8 @@
 
 const { types } = require("node:util");
 const { DISPOSE, Supervisor } = require("./lib/applications.js");
-const { ControlError, embed, post } = require("./lib/embedded.js");
+const { ControlError, describe, post } = require("./lib/control-port.js");
+const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
 const { watcherOf } = require("./lib/watcher.js");
@@ -13,28 +14,42 @@ const START_MS = 120_000;
 
 async function start(options = {}) {
   if (!isObject(options)) throw new TypeError("the options must be an object");
-  const { startTimeout = START_MS, ...spec } = options;
+  const { startTimeout = START_MS, ownProcess = false, ...spec } = options;
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
-  const cluster = new Cluster(await embed(toSpec(spec), startTimeout));
+  if (typeof ownProcess !== "boolean") throw new TypeError("ownProcess must be true or false");
+  const cluster = new Cluster(await embed(toSpec(spec), startTimeout, ownProcess));
   spec.faults?.forEach((_, index) => watcherOf().added(cluster, index + 1));
   return cluster;
 }
 
+async function attach(controlUrl = process.env.KLAMM_CONTROL) {
+  if (!controlUrl) throw new Error("no cluster to attach to: pass its controlUrl, or put that into KLAMM_CONTROL");
+  if (typeof controlUrl !== "string" && !(controlUrl instanceof URL)) throw new TypeError("the control URL must be a string");
+  return new Cluster({ ready: await describe(`${controlUrl}`) });
+}
+
 class Cluster {
   #url;
+  #isStopped = false;
+  #faultIds = [];
   #end;
   #stopping;
   #supervisor = new Supervisor(this);
 
+  /** An attached cluster has no `stop`. */
   constructor({ ready: { control, ...ready }, stop }) {
     Object.assign(this, camelCase(ready), { brokers: ready.bootstrap_servers.split(",") });
     this.#url = control;
-    this.#end = stop;
+    this.#end = stop ?? this.#detach;
     watcherOf().started(this, this.#supervisor);
   }
 
+  get controlUrl() {
+    return this.#url;
+  }
+
   async control(name, args = {}) {
-    if (!this.#url) throw new Error(`${name} failed: the cluster has been stopped`);
+    if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...args })];
     if (name === "reset" || name === "restore") await watcherOf().resetting();
     const send = (signal) => post(url, name, body, signal);
@@ -115,6 +130,7 @@ class Cluster {
   async fault(action, keys) {
     const { id } = await this.control("fault", { do: action, ...keys });
     watcherOf().added(this, id);
+    this.#faultIds.push(id);
     const clear = async () => (await this.clear(id)).hits;
     return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
   }
@@ -182,9 +198,14 @@ class Cluster {
 
   async #stop() {
     const failures = await watcherOf().stopping(this, this.#supervisor);
-    this.#url = undefined;
+    this.#isStopped = true;
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));
+  }
+
+  /** Clears the rules that were added through this object, because they would strike the cluster's other users. */
+  async #detach() {
+    for (const id of this.#faultIds) await post(this.#url, "clear", { id }).catch(() => {}); // it may be gone
   }
 }
 
@@ -197,4 +218,4 @@ function isWait(name, { count, where, hits }) {
   return name === "records" ? Boolean(count || where) : name === "wait" && hits !== 0;
 }
 
-module.exports = { start, ApplicationError, ControlError };
+module.exports = { attach, start, ApplicationError, ControlError };

@@ -2,7 +2,7 @@
 "use strict";
 
 const path = require("node:path");
-const { ControlError } = require("./embedded.js");
+const { ControlError } = require("./control-port.js");
 const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
 const { resolvesWithin, timeoutMs } = require("./time.js");
 const { wellFormed } = require("./wire.js");

@@ -1,32 +1,75 @@
-// The process of `klamm embed`, and its control port.
-// Tests replace timers, fetch and node:http. So all timeouts here are those of sockets, and requests use node:net.
+// Starts a cluster with `klamm embed`: in the shared process if possible, and otherwise in its own.
 "use strict";
 
 const { spawn } = require("node:child_process");
-const net = require("node:net");
+const fs = require("node:fs");
+const path = require("node:path");
+const { version } = require("../package.json");
 const { command } = require("./command.js");
-const { toJson } = require("./wire.js");
+const { sharedProcesses } = require("./shared-process.js");
+const { resolvesWithin } = require("./time.js");
+const { parsed, toJson } = require("./wire.js");
 
-const STOP_MS = 30_000;
-const RESPONSE_MS = 30_000; // after a control's own timeout
+const STOP_MS = 35_000;
 
-class ControlError extends Error {
-  name = "ControlError";
+/** Resolves to the description of a new cluster, and a function that stops it. It also ends when this process does. */
+async function embed(spec, timeoutMs, ownProcess) {
+  const [program, ...first] = command();
+  const words = [path.resolve(program), ...first];
+  const start = { words, options: toJson(spec), directory: workingDirectory(), env: { ...process.env }, timeoutMs };
+  const [{ older }, key] = [sharedProcesses(), start.words.join("\0")];
+  if (ownProcess || process.env.KLAMM_OWN_PROCESS === "1" || older.has(key)) return inOwnProcess(start);
+  const shared = await inSharedProcess(start, key);
+  if (shared) return shared;
+  const own = await inOwnProcess(start);
+  if (!older.has(key)) warn(`klamm: ${start.words[0]} is older than this package, so each cluster needs a new process: upgrade it`);
+  older.add(key);
+  return own;
+}
 
-  constructor(message, status, saw) {
-    super(message);
-    Object.assign(this, { status, saw });
+/** Resolves to undefined if the program lacks `--shared`. */
+async function inSharedProcess(start, key) {
+  const { options, directory, env, timeoutMs } = start;
+  const fields = `"start":${options},${JSON.stringify({ directory, environment: env }).slice(1, -1)}`;
+  for (;;) {
+    const { shared, id, isNew } = sharedProcesses().use(key, () => spawnEmbed(start, "--shared"));
+    const response = await call(shared, id, fields, timeoutMs);
+    if (isNew && shared.version && isBefore(shared.version, version)) {
+      warn(`klamm: ${start.words[0]} has version ${shared.version}, but this package needs ${version}: upgrade it`);
+    }
+    if (response.ready) {
+      const stop = async () => {
+        const { isLate, hasEnded } = await call(shared, id, '"stop":true', STOP_MS);
+        await shared.release(isLate || hasEnded);
+      };
+      return { ready: response.ready, stop };
+    }
+    if (response.isLate) shared.send(id, '"stop":true');
+    const isUnfit = response.isLate || response.hasEnded || response.needs_new_process;
+    await shared.release(isUnfit);
+    if (response.isLate) throw new Error(notReady(timeoutMs));
+    if (!shared.version) return undefined;
+    // An earlier test may have killed the process, or had other variables.
+    if (isNew || !isUnfit) throw new Error(`klamm did not start: ${response.error ?? "its process has ended unexpectedly"}`);
   }
 }
 
-/** Resolves to the line that klamm prints, and a function that ends it. It also ends when this process does. */
-async function embed(spec, timeoutMs) {
-  const input = `${toJson(spec)}\n`;
-  const [program, ...first] = command();
-  const options = { stdio: ["pipe", "pipe", "inherit"], env: process.env, windowsHide: true };
-  const child = /\.(cmd|bat)$/i.test(program)
-    ? spawn(`"${program}" embed`, { ...options, shell: true })
-    : spawn(program, [...first, "embed"], options);
+/** Resolves to the response to a request, and prints its warnings. */
+async function call(shared, id, fields, timeoutMs) {
+  const line = shared.call(id, fields);
+  if (!(await resolvesWithin(line, timeoutMs))) {
+    shared.settle(id);
+    return { isLate: true };
+  }
+  const response = parsed(await line) ?? { hasEnded: true };
+  response.warnings?.forEach(warn);
+  return response;
+}
+
+/** Tests replace timers, so the timeouts here are those of sockets. */
+async function inOwnProcess(start) {
+  const [[program], input, { timeoutMs }] = [start.words, `${start.options}\n`, start];
+  const child = spawnEmbed(start);
   const ended = new Promise((resolve) => {
     child.on("error", (error) => resolve(`cannot run ${program}: ${error.message}`));
     child.on("close", (code, signal) => {
@@ -50,7 +93,7 @@ async function embed(spec, timeoutMs) {
       child.stdout.setEncoding("utf8").on("data", (piece) => {
         if ((text += piece).includes("\n")) resolve(parsed(text.split("\n")[0]));
       });
-      child.stdout.setTimeout(timeoutMs, () => reject(new Error(`klamm was not ready after ${timeoutMs} ms (startTimeout)`)));
+      child.stdout.setTimeout(timeoutMs, () => reject(new Error(notReady(timeoutMs))));
       ended.then((cause) => reject(new Error(cause)));
     });
     if (!ready?.control && !ready?.error) throw new Error(`${program} did not print the line of "klamm embed"`);
@@ -68,41 +111,33 @@ async function embed(spec, timeoutMs) {
   return { ready, stop };
 }
 
-/** Resolves to the result of a control. `signal` closes the connection. */
-async function post(url, name, body, signal) {
-  const { host, hostname, port, pathname } = new URL(`${url}/control/${encodeURIComponent(name)}`);
-  const content = toJson(body);
-  const head = `POST ${pathname} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n`;
-  const response = await new Promise((resolve) => {
-    const pieces = [];
-    const socket = net.connect(Number(port), hostname);
-    signal?.addEventListener("abort", () => socket.destroy());
-    socket.on("data", (piece) => pieces.push(piece));
-    socket.on("error", (error) => resolve({ error }));
-    socket.on("close", () => resolve({ text: Buffer.concat(pieces).toString() }));
-    socket.setTimeout(limitMs(body.timeout), () => socket.destroy(new Error("timed out")));
-    socket.write(`${head}Content-Length: ${Buffer.byteLength(content)}\r\n\r\n${content}`);
-  });
-  const result = parsed(response.text?.slice(response.text.indexOf("\r\n\r\n")));
-  if (result === undefined) {
-    throw new Error(`${name} failed: klamm does not respond (${response.error?.message ?? "connection closed"})`);
-  }
-  const status = Number(response.text.split(" ", 2)[1]);
-  if (status !== 200) throw new ControlError(result.error, status, result.saw);
-  return result;
+function spawnEmbed({ words: [program, ...first], directory, env }, ...flags) {
+  const options = { stdio: ["pipe", "pipe", "inherit"], cwd: directory, env, windowsHide: true };
+  return /\.(cmd|bat)$/i.test(program)
+    ? spawn([`"${program}"`, "embed", ...flags].join(" "), { ...options, shell: true })
+    : spawn(program, [...first, "embed", ...flags], options);
 }
 
-/** Only klamm reads durations with units; for those, its own timeout has to do. */
-function limitMs(timeout = 10) {
-  return typeof timeout === "number" && timeout >= 0 ? Math.min(timeout * 1000 + RESPONSE_MS, 2 ** 31 - 1) : 0;
-}
-
-function parsed(text) {
+function workingDirectory() {
   try {
-    return JSON.parse(text);
+    return fs.existsSync(process.cwd()) ? process.cwd() : undefined;
   } catch {
-    return undefined;
+    return undefined; // it has been deleted
   }
 }
 
-module.exports = { ControlError, embed, post };
+/** Compares two versions such as "0.10.1" by their first three numbers. */
+function isBefore(one, other) {
+  const padded = (text) => `${text.match(/\d+/g)?.slice(0, 3).map((number) => number.padStart(9, "0"))}`;
+  return padded(one) < padded(other);
+}
+
+function notReady(timeoutMs) {
+  return `klamm was not ready after ${timeoutMs} ms (startTimeout)`;
+}
+
+function warn(text) {
+  process.stderr.write(`${text}\n`);
+}
+
+module.exports = { embed };

@@ -2,7 +2,7 @@
 "use strict";
 
 const { inspect } = require("node:util");
-const { ControlError } = require("./embedded.js");
+const { ControlError } = require("./control-port.js");
 const { now, sleep, timeoutMs } = require("./time.js");
 const { wellFormed } = require("./wire.js");
 

@@ -96,11 +96,11 @@ class Watcher {
   }
 }
 
-/** Gives a test the report of a cluster, unless it has that already. */
+/** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
 async function addReport(test, cluster, timeout) {
-  if (test.reports.has(cluster)) return;
+  if (test.reports.has(cluster.controlUrl)) return;
   const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
-  test.reports.set(cluster, text && `cluster ${cluster.bootstrapServers}\n${text}`);
+  test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
 }
 
 /** It is global, as runners load modules several times. */

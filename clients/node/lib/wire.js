@@ -61,6 +61,15 @@ function toJson(body) {
   return JSON.stringify(body, markBigInt).replace(MARKED_BIGINT, "$1");
 }
 
+/** Returns the value of a JSON text, or undefined if it is invalid. */
+function parsed(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
 function markBigInt(_, value) {
   return typeof value === "bigint" ? `${BIGINT_PREFIX}${value}` : value;
 }
@@ -107,4 +116,4 @@ function camelCase(value) {
   );
 }
 
-module.exports = { camelCase, isObject, toArguments, toJson, toRecord, toSpec, wellFormed };
+module.exports = { camelCase, isObject, parsed, toArguments, toJson, toRecord, toSpec, wellFormed };

@@ -100,12 +100,12 @@ test("a damaged archive is refused", async (t) => {
 });
 
 for (const isKilled of [false, true]) {
-  test(`the cluster and its applications end with a test that ${isKilled ? "is killed" : "forgets it"}`, { timeout: 200_000 }, async (t) => {
+  test(`twenty clusters and an application end with a test that ${isKilled ? "is killed" : "forgets them"}`, { timeout: 200_000 }, async (t) => {
     const held = project(t).at("held");
     await promisify(execFile)("mkfifo", [held]);
     const stay = isKilled ? "setInterval(() => {}, 1000)" : "";
     const command = JSON.stringify(["sh", "-c", `exec 3>${held}; sleep 300 & echo started; wait`]);
-    const code = `require("klamm").start().then(async (cluster) => {
+    const code = `Promise.all(Array.from({ length: 20 }, () => require("klamm").start())).then(async ([cluster]) => {
       const application = await cluster.run(${command});
       while (!application.output) await require("node:timers/promises").setTimeout(5);
       ${stay}

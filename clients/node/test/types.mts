@@ -1,5 +1,5 @@
 // Only compiled: what the types accept and refuse.
-import { start, type Options } from "klamm";
+import { attach, start, type Options } from "klamm";
 import "klamm/node-test";
 
 await using cluster = await start({ brokers: 3, settings: { "num.partitions": 3 }, registry: true });
@@ -8,7 +8,9 @@ const hits: number = (await cluster.wait({ fault })).hits;
 const value: Buffer | null = (await cluster.records("orders", { partition: hits }))[0].value;
 const options: Options = { topics: ["orders"] };
 const names: readonly string[] | undefined = options.topics;
+await start({ ...options, ownProcess: true });
 await start(options);
+await attach(cluster.controlUrl);
 await using billing = await cluster.run(async (signal) => signal.aborted && names);
 const status: number | null = await (await cluster.run(["node", "billing.js"], { env: process.env })).wait();
 const [invoice] = await cluster.records<{ cents: number }>("invoices", { decode: "json", where: ({ value }) => value.cents > 0 });

@@ -1,0 +1,62 @@
+// Requests to a cluster's control port. Tests replace fetch and node:http, so these requests use node:net.
+"use strict";
+
+const net = require("node:net");
+const { parsed, toJson } = require("./wire.js");
+
+const RESPONSE_MS = 30_000; // after a control's own timeout
+
+class ControlError extends Error {
+  name = "ControlError";
+
+  constructor(message, status, saw) {
+    super(message);
+    Object.assign(this, { status, saw });
+  }
+}
+
+/** Resolves to the result of a control. `signal` closes the connection. */
+async function post(url, name, body, signal) {
+  const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
+  const { status, result, cause } = await exchange("POST", target, toJson(body), limitMs(body.timeout), signal);
+  if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
+  if (status !== 200) throw new ControlError(result.error, status, result.saw);
+  return result;
+}
+
+/** Resolves to the description of a running cluster, in the form that `klamm embed` prints. */
+async function describe(address) {
+  const url = `${address.includes("://") ? "" : "http://"}${address}`.replace(/(\/control)?\/*$/, "");
+  // The errors name only the host, because the URL can have a secret.
+  if (!URL.canParse(url) || !url.startsWith("http://")) throw new TypeError("the control URL must be such as http://127.0.0.1:9080");
+  const target = new URL(`${url}/cluster`);
+  const { status, result, cause } = await exchange("GET", target, "", RESPONSE_MS);
+  if (result?.bootstrap_servers) return { ...result, control: url };
+  const failure = `cannot attach to ${target.host}`;
+  if (!status) throw new Error(`${failure}: no control port responds (${cause})`);
+  if (result?.error && status !== 404) throw new ControlError(`${failure}: ${result.error}`, status);
+  throw new Error(`${failure}: it is not a control port, or its klamm is older than this package`);
+}
+
+async function exchange(method, { host, hostname, port, pathname }, content, timeoutMs, signal) {
+  const head = `${method} ${pathname} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n`;
+  const { text = "", error } = await new Promise((resolve) => {
+    const pieces = [];
+    const socket = net.connect(Number(port || 80), hostname.replace(/^\[|\]$/g, ""));
+    signal?.addEventListener("abort", () => socket.destroy());
+    socket.on("data", (piece) => pieces.push(piece));
+    socket.on("error", (error) => resolve({ error }));
+    socket.on("close", () => resolve({ text: Buffer.concat(pieces).toString() }));
+    socket.setTimeout(timeoutMs, () => socket.destroy(new Error("timed out")));
+    socket.write(`${head}Content-Length: ${Buffer.byteLength(content)}\r\n\r\n${content}`);
+  });
+  const result = parsed(text.slice(text.indexOf("\r\n\r\n")));
+  return { status: Number(text.split(" ", 2)[1]), result, cause: error?.message ?? "connection closed" };
+}
+
+/** Only klamm reads durations with units; for those, its own timeout has to do. */
+function limitMs(timeout = 10) {
+  return typeof timeout === "number" && timeout >= 0 ? Math.min(timeout * 1000 + RESPONSE_MS, 2 ** 31 - 1) : 0;
+}
+
+module.exports = { ControlError, describe, post };

@@ -1,0 +1,22 @@
+/* global test */
+"use strict";
+
+const { attach, start } = require("klamm");
+
+module.exports = (name) => {
+  test("fails with a report", async () => {
+    await (await attach()).produce(name, "tea");
+    await attach();
+    throw new Error("on purpose");
+  });
+
+  test("fails for a rule that never applied", async () => {
+    await (await attach()).fault("hold", { name, clientId: name });
+  });
+
+  test("passes with a cluster of its own", async () => {
+    const own = await start();
+    process.stderr.write(`own cluster in ${own.nodes[0].pid}\n`);
+    await own.stop();
+  });
+};

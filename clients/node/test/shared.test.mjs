@@ -1,0 +1,124 @@
+// Clusters share one process, and other processes can attach to them. These tests change the environment.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { test } from "node:test";
+import { attach, start } from "klamm";
+
+const pid = (cluster) => cluster.nodes[0].pid;
+const isAlive = (cluster) => spawnSync("kill", ["-0", pid(cluster)]).status === 0;
+
+async function started(t, options) {
+  const cluster = await start(options);
+  t.after(() => cluster.stop());
+  return cluster;
+}
+
+function setVariable(t, name, value) {
+  const before = process.env[name];
+  process.env[name] = value;
+  t.after(() => (before === undefined ? delete process.env[name] : (process.env[name] = before)));
+}
+
+function folder(t) {
+  const made = fs.mkdtempSync(path.join(os.tmpdir(), "klamm-test-"));
+  t.after(() => fs.rmSync(made, { recursive: true }));
+  return made;
+}
+
+/** Makes a shell script the program, in which $klamm is the real one. */
+function useScript(t, text) {
+  const script = path.join(folder(t), "klamm");
+  fs.writeFileSync(script, `#!/bin/sh\nklamm='${process.env.KLAMM_EXECUTABLE}'\n${text}`, { mode: 0o755 });
+  setVariable(t, "KLAMM_EXECUTABLE", script);
+}
+
+function standardError(t) {
+  const { mock } = t.mock.method(process.stderr, "write", () => true);
+  return () => mock.calls.map((call) => call.arguments[0]).join("");
+}
+
+test("clusters share a process, and each gets its own warnings and errors", async (t) => {
+  const printed = standardError(t);
+  const failure = assert.rejects(start({ broker: 3 }), /did not start: unknown key 'broker'/);
+  const clusters = await Promise.all([0, 1, 2, 3].map((number) => started(t, { topics: [`t${number}`] })));
+  await failure;
+  for (const [number, cluster] of clusters.entries()) {
+    assert.equal(pid(cluster), pid(clusters[0]));
+    assert.deepEqual((await cluster.report()).topics.map((topic) => topic.topic), [`t${number}`]);
+    await cluster.stop();
+  }
+  assert.equal(printed(), "");
+  setVariable(t, "BROKERS_OF_THIS_TEST", "a");
+  assert.equal(pid(await started(t, { settings: { "zookeeper.connect": "zk:1" } })), pid(clusters[0]));
+  assert.match(printed(), /zookeeper\.connect/);
+  assert.notEqual(pid(await started(t, { ownProcess: true })), pid(clusters[0]));
+  setVariable(t, "KLAMM_OWN_PROCESS", "1");
+  assert.notEqual(pid(await started(t)), pid(clusters[0]));
+  await assert.rejects(start({ ownProcess: "yes" }), /ownProcess must be true or false/);
+});
+
+test("a killed process is replaced", async (t) => {
+  const killed = await start();
+  process.kill(pid(killed), "SIGKILL");
+  assert.notEqual(pid(await started(t)), pid(killed));
+  await killed.stop();
+});
+
+test("relative paths follow the working directory", async (t) => {
+  const [earlier, before] = [await start(), process.cwd()];
+  t.after(() => process.chdir(before));
+  process.chdir(folder(t));
+  fs.writeFileSync("seed.json", '{"topics": [{"name": "here"}]}');
+  assert.deepEqual(await (await started(t, { seed: "seed.json" })).records("here"), []);
+  await earlier.reset();
+  await earlier.stop();
+  assert.equal(isAlive(earlier), false);
+});
+
+test("a start that times out leaves the others running", async (t) => {
+  const other = await started(t);
+  await assert.rejects(start({ brokers: 3, startTimeout: 1 }), /not ready after 1 ms/);
+  await other.reset();
+});
+
+test("a program without --shared works, with one warning", async (t) => {
+  useScript(t, '[ $# = 1 ] || exit 2; exec "$klamm" "$@"');
+  const printed = standardError(t);
+  assert.notEqual(pid(await started(t)), pid(await started(t)));
+  assert.equal(printed().match(/is older than this package/g).length, 1);
+});
+
+test("a program with an older version works, with a warning", async (t) => {
+  useScript(t, `echo '{"version": "0.1.10"}'; exec "$klamm" "$@"`);
+  const printed = standardError(t);
+  await started(t);
+  assert.match(printed(), /has version 0\.1\.10, but this package needs/);
+});
+
+test("an attached cluster has the controls, and keeps running without its rules", async (t) => {
+  const owner = await started(t, { secure: "scram", registry: true });
+  setVariable(t, "KLAMM_CONTROL", `${owner.controlUrl}/`);
+  const attached = await attach();
+  assert.deepEqual({ ...attached }, { ...owner });
+  await attached.createTopic("theirs");
+  await attached.fault("hold", { name: "unused" });
+  await attached.fault("hold", { name: "optional", optional: true });
+  await owner.fault("count", { name: "mine", optional: true });
+  await assert.rejects(attached.stop(), /fault 1 \(unused\) never applied/);
+  assert.deepEqual(await owner.records("theirs"), []);
+  assert.deepEqual((await owner.clear()).rules.map((rule) => rule.id), [3]);
+});
+
+test("an attach that fails names the cause, but not the secret", async () => {
+  await assert.rejects(attach(""), /KLAMM_CONTROL/);
+  await assert.rejects(attach("https://127.0.0.1:1"), /must be such as/);
+  const cluster = await start({ registry: true });
+  await assert.rejects(attach(cluster), /must be a string/);
+  await assert.rejects(attach(cluster.registry), /not a control port/);
+  await assert.rejects(attach(cluster.controlUrl.slice(0, -1)), { status: 403 });
+  await cluster.stop();
+  await assert.rejects(attach(cluster.controlUrl), /^Error: cannot attach to [\d.:]+: no control port responds/);
+});
