@@ -5,6 +5,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
 import java.io.IOException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -14,31 +15,40 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeoutException;
 
-/** The process of `klamm embed`. It reads its options, prints its addresses, and ends when its input closes. */
-final class Child {
+/** A cluster's own `klamm embed`. It reads its options, prints its addresses, and ends when its input closes. */
+final class Child implements Host {
     private static final int STOP_SECONDS = 10;
 
-    final Map<String, Object> ready;
+    private final Map<String, Object> ready;
     private final Process process;
 
     Child(List<String> klamm, Options options) {
-        List<String> command = new ArrayList<>(klamm);
-        command.add("embed");
-        try {
-            process = new ProcessBuilder(command).start();
-        } catch (IOException error) {
-            throw new KlammException("cannot run klamm: " + error.getMessage(), error);
-        }
+        process = spawn(klamm, "embed");
         try {
             ready = awaitReady(klamm.get(0), options);
         } catch (RuntimeException error) {
-            kill();
+            kill(process);
             throw error;
         }
     }
 
+    static Process spawn(List<String> klamm, String... arguments) {
+        List<String> command = new ArrayList<>(klamm);
+        command.addAll(List.of(arguments));
+        try {
+            return new ProcessBuilder(command).start();
+        } catch (IOException error) {
+            throw new KlammException("cannot run klamm: " + error.getMessage(), error);
+        }
+    }
+
+    @Override
+    public Map<String, Object> ready() {
+        return ready;
+    }
+
     private Map<String, Object> awaitReady(String program, Options options) {
-        Future<String> lastError = inBackground(this::passOnErrors);
+        Future<String> lastError = inBackground(() -> passOnErrors(process));
         Future<String> firstLine = inBackground(() -> exchange(Json.write(options.fields)));
         try {
             String line = firstLine.get(options.startTimeout.toMillis(), MILLISECONDS);
@@ -52,14 +62,20 @@ final class Child {
                 throw new KlammException(Json.string(result, "error"));
             }
             return result;
-        } catch (TimeoutException error) {
-            throw new KlammException("klamm did not start within " + options.startTimeout.toMillis() / 1000.0 + " s");
+        } catch (TimeoutException | InterruptedException error) {
+            throw notStarted(error, options.startTimeout);
         } catch (ExecutionException error) {
             throw new KlammException("cannot read the output of klamm", error.getCause());
-        } catch (InterruptedException error) {
-            Thread.currentThread().interrupt();
-            throw new KlammException("the start of klamm was interrupted", error);
         }
+    }
+
+    /** Returns the exception for a startup that has timed out or was interrupted, and restores the interrupt flag. */
+    static KlammException notStarted(Exception error, Duration timeout) {
+        if (error instanceof InterruptedException) {
+            Thread.currentThread().interrupt();
+            return new KlammException("the start of klamm was interrupted", error);
+        }
+        return new KlammException("klamm did not start within " + timeout.toMillis() / 1000.0 + " s");
     }
 
     private String exchange(String line) throws IOException {
@@ -73,7 +89,7 @@ final class Child {
     }
 
     /** Copies to System.err, which test runners capture. Returns the last line. */
-    private String passOnErrors() throws IOException {
+    static String passOnErrors(Process process) throws IOException {
         String last = "";
         for (String line; (line = process.errorReader(UTF_8).readLine()) != null; last = line) {
             System.err.println("klamm: " + line);
@@ -81,29 +97,30 @@ final class Child {
         return last;
     }
 
-    private static Future<String> inBackground(Callable<String> work) {
-        FutureTask<String> task = new FutureTask<>(work);
+    static <T> Future<T> inBackground(Callable<T> work) {
+        FutureTask<T> task = new FutureTask<>(work);
         Thread thread = new Thread(task, "klamm-output");
         thread.setDaemon(true);
         thread.start();
         return task;
     }
 
-    void stop() {
+    @Override
+    public void stop() {
         try {
             process.getOutputStream().close();
             if (!process.waitFor(STOP_SECONDS, SECONDS)) {
-                kill();
+                kill(process);
             }
         } catch (IOException error) {
-            kill();
+            kill(process);
         } catch (InterruptedException error) {
-            kill();
+            kill(process);
             Thread.currentThread().interrupt();
         }
     }
 
-    private void kill() {
+    static void kill(Process process) {
         process.descendants().forEach(ProcessHandle::destroyForcibly); // the program can be a launcher
         process.destroyForcibly().onExit().join();
     }

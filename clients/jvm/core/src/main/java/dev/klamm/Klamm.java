@@ -5,12 +5,14 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
  * A Kafka-compatible cluster in a child process. It ends with {@link #close}, or with this JVM, even if that is killed.
+ * One child process serves all clusters of this JVM.
  *
  * <pre>{@code
  * try (Klamm klamm = Klamm.start(new Options().topics("orders:3"))) {
@@ -26,13 +28,18 @@ public class Klamm extends Controls implements AutoCloseable {
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
     private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
 
-    private final Options options;
-    private volatile Child child;
+    private final Supplier<Host> newHost;
+    private volatile Host host;
     private volatile Supervisor supervisor = new Supervisor(this);
 
     /** A cluster that starts with {@link #launch}. */
     protected Klamm(Options options) {
-        this.options = options;
+        newHost = () -> SharedProcess.start(Executable.command(System.getenv()), options, System.getenv());
+    }
+
+    /** A running cluster that {@link #launch} attaches to. An empty URL stands for the variable KLAMM_CONTROL. */
+    protected Klamm(Optional<URI> controlUrl) {
+        newHost = () -> new Attachment(controlUrl.orElse(null), System.getenv());
     }
 
     public static Klamm start() {
@@ -42,6 +49,26 @@ public class Klamm extends Controls implements AutoCloseable {
     /** Returns when the cluster serves clients. */
     public static Klamm start(Options options) {
         Klamm klamm = new Klamm(options);
+        klamm.launch();
+        return klamm;
+    }
+
+    /** Attaches to the cluster whose control URL is in the variable KLAMM_CONTROL. */
+    public static Klamm attach() {
+        Klamm klamm = new Klamm(Optional.empty());
+        klamm.launch();
+        return klamm;
+    }
+
+    /**
+     * Attaches to a cluster that something else has started. {@link #close} then stops this object's applications and
+     * clears its fault rules, and the cluster keeps running.
+     *
+     * @param controlUrl comes from {@link #controlUrl} or `klamm start --control`
+     * @throws KlammException if no control port responds there, or if the port needs TLS or a login
+     */
+    public static Klamm attach(URI controlUrl) {
+        Klamm klamm = new Klamm(Optional.of(controlUrl));
         klamm.launch();
         return klamm;
     }
@@ -62,7 +89,7 @@ public class Klamm extends Controls implements AutoCloseable {
 
     protected final synchronized void launch() {
         supervisor = new Supervisor(this);
-        child = new Child(Executable.command(System.getenv()), options);
+        host = newHost.get();
         RUNNING.add(this);
     }
 
@@ -148,6 +175,11 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     @Override
+    protected void added(Fault fault) {
+        host().added(fault);
+    }
+
+    @Override
     protected void resetting() {
         RESET_LISTENERS.forEach(listener -> listener.accept(this));
     }
@@ -158,7 +190,7 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     /**
-     * Stops the applications, and returns when the process has ended. Can be called again.
+     * Stops the applications, and returns when the cluster has stopped. Can be called again.
      *
      * @throws ApplicationException if an application has crashed unnoticed, or does not stop
      */
@@ -167,23 +199,27 @@ public class Klamm extends Controls implements AutoCloseable {
         try {
             supervisor.close();
         } finally {
-            stopChild();
+            stopHost();
         }
     }
 
-    private synchronized void stopChild() {
-        if (child != null) {
+    private synchronized void stopHost() {
+        if (host != null) {
             RUNNING.remove(this);
-            child.stop();
-            child = null;
+            host.stop();
+            host = null;
         }
     }
 
     private Map<String, Object> ready() {
-        Child current = child;
+        return host().ready();
+    }
+
+    private Host host() {
+        Host current = host;
         if (current == null) {
             throw new IllegalStateException("the cluster is not running: it has not been started yet, or is closed");
         }
-        return current.ready;
+        return current;
     }
 }

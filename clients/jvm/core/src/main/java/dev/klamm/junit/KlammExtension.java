@@ -1,13 +1,17 @@
 package dev.klamm.junit;
 
 import dev.klamm.Application;
+import dev.klamm.Controls;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
+import java.lang.reflect.AnnotatedElement;
+import java.net.URI;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -15,7 +19,11 @@ import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.ParameterContext;
+import org.junit.jupiter.api.extension.ParameterResolver;
+import org.junit.platform.commons.support.AnnotationSupport;
 import org.opentest4j.TestAbortedException;
 
 /**
@@ -25,10 +33,13 @@ import org.opentest4j.TestAbortedException;
  * @RegisterExtension static KlammExtension klamm = new KlammExtension();
  * }</pre>
  *
+ * <p>With {@code @ExtendWith(KlammExtension.class)} on a class or method, a parameter of type {@link Klamm} gets the
+ * cluster.
+ *
  * <p>A failed test prints the cluster's report. A test's fault rules and applications end with it. The test fails if a
  * rule has never applied, a rule's control has failed, or an application has crashed unnoticed.
  */
-public final class KlammExtension extends Klamm implements
+public final class KlammExtension extends Klamm implements ParameterResolver,
         BeforeAllCallback, BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
     /** A test that is running, or a class, with the rules and applications that were added in it. */
     private static final class Scope {
@@ -62,6 +73,43 @@ public final class KlammExtension extends Klamm implements
         super(options);
     }
 
+    private KlammExtension(Optional<URI> controlUrl) {
+        super(controlUrl);
+    }
+
+    /** Returns an extension that attaches to the cluster whose control URL is in the variable KLAMM_CONTROL. */
+    public static KlammExtension attached() {
+        return new KlammExtension(Optional.empty());
+    }
+
+    /** Returns an extension that attaches to a running cluster, as {@link Klamm#attach(URI)} does. */
+    public static KlammExtension attached(URI controlUrl) {
+        return new KlammExtension(Optional.of(controlUrl));
+    }
+
+    /** Only {@code @ExtendWith} resolves parameters, because a class can have several extensions in fields. */
+    @Override
+    public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
+        Class<?> type = parameter.getParameter().getType();
+        return Controls.class.isAssignableFrom(type) && type.isInstance(this)
+                && (isDeclaredOn(parameter.getParameter()) || isDeclaredIn(context));
+    }
+
+    @Override
+    public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
+        return this;
+    }
+
+    private static boolean isDeclaredIn(ExtensionContext context) {
+        return context.getElement().filter(KlammExtension::isDeclaredOn).isPresent()
+                || context.getParent().filter(KlammExtension::isDeclaredIn).isPresent();
+    }
+
+    private static boolean isDeclaredOn(AnnotatedElement element) {
+        return AnnotationSupport.findRepeatableAnnotations(element, ExtendWith.class).stream()
+                .anyMatch(annotation -> List.of(annotation.value()).contains(KlammExtension.class));
+    }
+
     @Override
     public void beforeAll(ExtensionContext context) {
         beforeEach(context);
@@ -89,6 +137,7 @@ public final class KlammExtension extends Klamm implements
 
     @Override
     protected void added(Fault fault) {
+        super.added(fault);
         current().faults.add(fault);
     }
 

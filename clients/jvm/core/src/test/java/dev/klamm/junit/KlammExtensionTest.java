@@ -6,10 +6,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import dev.klamm.Application;
+import dev.klamm.Controls;
 import dev.klamm.Klamm;
 import dev.klamm.Rule;
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
+import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.HashSet;
@@ -20,6 +22,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
@@ -35,6 +38,7 @@ class KlammExtensionTest {
 
     private static Run run(Class<?> tests) {
         CLUSTERS.clear();
+        List<Klamm> running = Klamm.running();
         var summary = new SummaryGeneratingListener();
         var output = new ByteArrayOutputStream();
         PrintStream before = System.err;
@@ -46,7 +50,7 @@ class KlammExtensionTest {
         } finally {
             System.setErr(before);
         }
-        assertEquals(List.of(), Klamm.running());
+        assertEquals(running, Klamm.running());
         return new Run(summary.getSummary().getFailures().stream().map(one -> one.getException().getMessage()).sorted()
                 .toList(), output.toString());
     }
@@ -70,6 +74,57 @@ class KlammExtensionTest {
     void eachTestHasItsCluster() {
         assertEquals(new Run(List.of(), ""), run(PerTest.class));
         assertEquals(2, CLUSTERS.size());
+    }
+
+    @ExtendWith(KlammExtension.class)
+    static class WithParameters {
+        WithParameters(KlammExtension klamm) {
+            CLUSTERS.add(klamm.clusterId());
+        }
+
+        @Test
+        void one(Klamm klamm) {
+            CLUSTERS.add(klamm.clusterId());
+        }
+
+        @Nested
+        class Inner {
+            @Test
+            void two(Controls controls) {
+                controls.fault(Rule.hold());
+            }
+        }
+    }
+
+    @Test
+    void extendWithResolvesParameters() {
+        List<String> failures = run(WithParameters.class).failures;
+        assertTrue(failures.size() == 1 && failures.get(0).contains("never applied"), failures::toString);
+        assertEquals(1, CLUSTERS.size());
+    }
+
+    static class Attached {
+        static URI url;
+
+        @RegisterExtension
+        KlammExtension klamm = KlammExtension.attached(url);
+
+        @Test
+        void unapplied() {
+            klamm.produce("theirs", "tea");
+            klamm.fault(Rule.hold());
+        }
+    }
+
+    @Test
+    void anAttachedExtensionChecksRulesAndLeavesTheClusterRunning() {
+        try (Klamm owner = Klamm.start()) {
+            Attached.url = owner.controlUrl();
+            Run run = run(Attached.class);
+            assertTrue(run.failures.get(0).contains("never applied"), run.failures::toString);
+            assertTrue(run.output.contains("theirs: 1 record in 1 partition"), run.output);
+            assertEquals(1, owner.records("theirs").size());
+        }
     }
 
     static class PerClass {

@@ -1,0 +1,16 @@
+package dev.klamm;
+
+import java.util.Map;
+
+/** What runs a cluster: a process of its own, the shared process, or a program that this JVM has attached to. */
+interface Host {
+    /** The cluster's addresses and client settings, as `klamm embed` prints them. */
+    Map<String, Object> ready();
+
+    /** Is called for each new fault rule. */
+    default void added(Fault fault) {
+    }
+
+    /** Stops the cluster, or detaches from it. */
+    void stop();
+}

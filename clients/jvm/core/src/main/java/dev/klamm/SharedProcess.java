@@ -1,0 +1,225 @@
+package dev.klamm;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeoutException;
+
+/**
+ * The process of `klamm embed --shared`, which serves many clusters. It ends with this JVM.
+ *
+ * <p>A JVM cannot change its working directory or its environment, so the requests do not name them.
+ */
+final class SharedProcess {
+    private static final Duration STOP_TIMEOUT = Duration.ofSeconds(35);
+    /** Stands for the response of a process that has ended. */
+    private static final Map<String, Object> ENDED = Map.of("error", "klamm's process has ended unexpectedly");
+    /** The commands that lack --shared. */
+    private static final Set<List<String>> OLDER = ConcurrentHashMap.newKeySet();
+
+    /** The process that gets the new clusters. The class's lock guards it, and each process's users. */
+    private static SharedProcess current;
+
+    private final List<String> command;
+    private final Process process;
+    private final Map<Long, CompletableFuture<Map<String, Object>>> waiting = new ConcurrentHashMap<>();
+    private CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
+    private volatile boolean isGreeted;
+    private volatile boolean hasEnded;
+    private long lastId;
+    private int users;
+
+    /** A cluster in a shared process. */
+    private record Lease(SharedProcess owner, long id, Map<String, Object> ready) implements Host {
+        @Override
+        public void stop() {
+            owner.stop(id);
+        }
+    }
+
+    static {
+        try {
+            // The JVM delays its exit by 300 ms while a thread reads from the process.
+            Runtime.getRuntime().addShutdownHook(new Thread(SharedProcess::retireCurrent, "klamm-exit"));
+        } catch (IllegalStateException alreadyExiting) {
+            // The process ends when its input closes.
+        }
+    }
+
+    private SharedProcess(List<String> command) {
+        this.command = command;
+        process = Child.spawn(command, "embed", "--shared");
+        Child.inBackground(() -> Child.passOnErrors(process));
+        Child.inBackground(this::read);
+    }
+
+    /** Starts a cluster in the shared process if possible, and otherwise in its own. */
+    static Host start(List<String> command, Options options, Map<String, String> environment) {
+        if (OLDER.contains(command) || "1".equals(environment.get("KLAMM_OWN_PROCESS"))) {
+            return new Child(command, options);
+        }
+        Host host = startShared(command, options);
+        if (host == null) {
+            host = new Child(command, options);
+            if (OLDER.add(command)) {
+                warn(command.get(0) + " is older than this package, so each cluster needs a new process: upgrade it");
+            }
+        }
+        return host;
+    }
+
+    /** Returns null if the program lacks --shared. */
+    private static Host startShared(List<String> command, Options options) {
+        String fields = "\"start\":" + Json.write(options.fields);
+        while (true) {
+            SharedProcess shared;
+            long id;
+            synchronized (SharedProcess.class) {
+                if (current == null || current.hasEnded || !current.command.equals(command)) {
+                    retireCurrent();
+                    current = new SharedProcess(command);
+                }
+                shared = current;
+                shared.users++;
+                id = ++shared.lastId;
+            }
+            Map<String, Object> response = shared.awaitStart(id, fields, options.startTimeout);
+            if (response.containsKey("ready")) {
+                return new Lease(shared, id, Json.object(response.get("ready")));
+            }
+            boolean isUnfit = response == ENDED || response.containsKey("needs_new_process");
+            shared.release(isUnfit);
+            if (!shared.isGreeted) {
+                return null;
+            }
+            if (id == 1 || !isUnfit) { // otherwise an earlier test may have killed the process
+                throw new KlammException(Json.string(response, "error"));
+            }
+        }
+    }
+
+    private Map<String, Object> awaitStart(long id, String fields, Duration timeout) {
+        try {
+            return call(id, fields, timeout);
+        } catch (TimeoutException | InterruptedException error) {
+            send(id, "\"stop\":true");
+            release(true);
+            throw Child.notStarted(error, timeout);
+        }
+    }
+
+    private void stop(long id) {
+        boolean isUnfit = true;
+        boolean wasInterrupted = Thread.interrupted(); // as after a test's timeout
+        try {
+            isUnfit = call(id, "\"stop\":true", STOP_TIMEOUT) == ENDED;
+        } catch (TimeoutException error) {
+            warn("a cluster did not stop within " + STOP_TIMEOUT.toSeconds() + " s");
+        } catch (InterruptedException error) {
+            wasInterrupted = true;
+        } finally {
+            release(isUnfit);
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    /** Ends a use of the process. With {@code isUnfit}, later clusters get a new process. */
+    private void release(boolean isUnfit) {
+        synchronized (SharedProcess.class) {
+            if (isUnfit && current == this) {
+                current = null;
+            }
+            if (--users == 0 && current != this) {
+                Child.kill(process);
+            }
+        }
+    }
+
+    /** Keeps new clusters away from the current process, and ends it once it has none. */
+    static synchronized void retireCurrent() {
+        if (current != null) {
+            current.users++;
+            current.release(true);
+        }
+    }
+
+    /** Sends a request, and waits for its response. Prints the response's warnings. */
+    private Map<String, Object> call(long id, String fields, Duration timeout)
+            throws InterruptedException, TimeoutException {
+        CompletableFuture<Map<String, Object>> future = new CompletableFuture<>();
+        waiting.put(id, future);
+        try {
+            send(id, fields);
+            Map<String, Object> response = hasEnded ? ENDED : future.get(timeout.toMillis(), MILLISECONDS);
+            if (response.containsKey("warnings")) {
+                Json.strings(response, "warnings").forEach(SharedProcess::warn);
+            }
+            return response;
+        } catch (ExecutionException error) {
+            throw new IllegalStateException(error); // the futures only get values
+        } finally {
+            waiting.remove(id);
+        }
+    }
+
+    /** Writes a request in the background, because a process that hangs does not read. */
+    private synchronized void send(long id, String fields) {
+        byte[] line = ("{\"id\":" + id + "," + fields + "}\n").getBytes(UTF_8);
+        written = written.thenRunAsync(() -> {
+            try {
+                process.getOutputStream().write(line);
+                process.getOutputStream().flush();
+            } catch (IOException ended) {
+                // The output ends too.
+            }
+        }, writing -> Child.inBackground(Executors.callable(writing)));
+    }
+
+    private Void read() throws IOException {
+        try {
+            for (String line; (line = process.inputReader(UTF_8).readLine()) != null && line.startsWith("{");) {
+                Map<String, Object> response = Json.object(Json.parse(line));
+                if (!isGreeted && !greet(Json.string(response, "version"))) {
+                    break;
+                }
+                if (response.get("id") instanceof Long id) {
+                    waiting.getOrDefault(id, new CompletableFuture<>()).complete(response);
+                }
+            }
+        } finally {
+            hasEnded = true;
+            waiting.values().forEach(future -> future.complete(ENDED));
+        }
+        return null;
+    }
+
+    private boolean greet(String version) {
+        if (version != null && Arrays.compare(numbers(version), numbers(Executable.version())) < 0) {
+            warn(command.get(0) + " has version " + version + ", but this package needs " + Executable.version()
+                    + ": upgrade it");
+        }
+        isGreeted = version != null;
+        return isGreeted;
+    }
+
+    private static int[] numbers(String version) {
+        return Arrays.stream(version.split("\\D+")).filter(part -> !part.isEmpty()).limit(3)
+                .mapToInt(Integer::parseInt).toArray();
+    }
+
+    private static void warn(String text) {
+        System.err.println("klamm: " + text);
+    }
+}

@@ -1,0 +1,170 @@
+package dev.klamm;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.PrintStream;
+import java.net.URI;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
+
+@DisabledOnOs(OS.WINDOWS)
+class SharedProcessTest {
+    private static final List<String> KLAMM = Executable.command(System.getenv());
+
+    @AfterAll
+    static void endTheProcess() {
+        SharedProcess.retireCurrent();
+    }
+
+    private static long pid(Host host) {
+        return Json.number(Json.objects(host.ready().get("nodes")).get(0), "pid");
+    }
+
+    /** Starts and stops a cluster, and returns the id of its process. */
+    private static long pidOfNew(List<String> command, Options options, Map<String, String> environment) {
+        Host host = SharedProcess.start(command, options, environment);
+        host.stop();
+        return pid(host);
+    }
+
+    private static long pidOfNew(List<String> command) {
+        return pidOfNew(command, new Options(), Map.of());
+    }
+
+    /** Returns the command of a shell script in which $0 is the real program. */
+    private static List<String> script(String text) {
+        return List.of("sh", "-c", text, KLAMM.get(0));
+    }
+
+    private static String standardError(Runnable work) {
+        var output = new ByteArrayOutputStream();
+        PrintStream before = System.err;
+        System.setErr(new PrintStream(output));
+        try {
+            work.run();
+        } finally {
+            System.setErr(before);
+        }
+        return output.toString();
+    }
+
+    private static void assertFails(String part, Runnable work) {
+        String message = assertThrows(KlammException.class, work::run).getMessage();
+        assertTrue(message.contains(part), message);
+    }
+
+    @Test
+    void clustersShareAProcess() {
+        long first = pidOfNew(KLAMM);
+        IntStream.range(0, 8).parallel().forEach(number -> {
+            try (Klamm klamm = Klamm.start(new Options().topics("t" + number))) {
+                assertEquals(List.of(), klamm.records("t" + number));
+                assertThrows(ControlException.class, () -> klamm.records("t" + (number + 1)));
+            }
+        });
+        assertFails("profile: 'invalid'", () -> Klamm.start(new Options().profile("invalid")));
+        Options outdated = new Options().setting("zookeeper.connect", "zk:1");
+        assertTrue(standardError(() -> assertEquals(first, pidOfNew(KLAMM, outdated, Map.of()))).contains("zookeeper"));
+        assertNotEquals(first, pidOfNew(KLAMM, new Options(), Map.of("KLAMM_OWN_PROCESS", "1")));
+    }
+
+    @Test
+    void aKilledProcessIsReplaced() {
+        Host killed = SharedProcess.start(KLAMM, new Options(), Map.of());
+        ProcessHandle.of(pid(killed)).orElseThrow().destroyForcibly();
+        assertNotEquals(pid(killed), pidOfNew(KLAMM));
+        killed.stop();
+    }
+
+    @Test
+    void aTimeoutOrAnInterruptLeavesTheOthersRunning() {
+        try (Klamm other = Klamm.start()) {
+            Klamm interrupted = Klamm.start();
+            Thread.currentThread().interrupt();
+            interrupted.close();
+            assertTrue(Thread.interrupted());
+            Options impatient = new Options().brokers(3).startTimeout(Duration.ofMillis(1));
+            assertFails("within 0.001 s", () -> Klamm.start(impatient));
+            other.reset();
+        }
+    }
+
+    @Test
+    void anOlderProgramWorksWithAWarning() {
+        List<String> withoutFlag = script("[ $# = 1 ] || exit 2; exec \"$0\" \"$@\"");
+        String printed = standardError(() -> assertNotEquals(pidOfNew(withoutFlag), pidOfNew(withoutFlag)));
+        assertEquals(1, printed.lines().filter(line -> line.contains("is older than this package")).count());
+        printed = standardError(() -> pidOfNew(script("echo '{\"version\": \"0.1.10\"}'; exec \"$0\" \"$@\"")));
+        assertTrue(printed.contains("has version 0.1.10, but this package needs"), printed);
+    }
+
+    @Test
+    void anAttachedClusterKeepsRunningWithoutItsRules() {
+        URI url;
+        try (Klamm owner = Klamm.start(new Options().secure("scram").service(Service.REGISTRY))) {
+            url = owner.controlUrl();
+            try (Klamm attached = Klamm.attach(url)) {
+                assertEquals(owner.clientProperties(), attached.clientProperties());
+                attached.fault(Rule.hold());
+            }
+            assertEquals(List.of(), Json.object(owner.control("clear", Map.of())).get("rules"));
+            assertEquals(owner.clusterId(), new Attachment(null, Map.of("KLAMM_CONTROL", url + "/")).ready()
+                    .get("cluster_id"));
+            assertFails("needs the whole URL", () -> Klamm.attach(url.resolve("/other")));
+            assertFails("not a control port", () -> Klamm.attach(URI.create(owner.url(Service.REGISTRY))));
+        }
+        assertFails("no control port responds", () -> Klamm.attach(url));
+        assertFails("must be such as", () -> Klamm.attach(URI.create("https://127.0.0.1:1")));
+        assertFails("set KLAMM_CONTROL", () -> new Attachment(null, Map.of()));
+    }
+
+    /** A test's JVM that forgets twenty clusters, and exits when its input closes. */
+    static final class Forgetful {
+        public static void main(String[] arguments) throws IOException {
+            IntStream.range(0, 20).forEach(number -> Klamm.start());
+            System.out.println("ready");
+            System.in.read();
+        }
+    }
+
+    @Test
+    void twentyClustersEndWithAJvmThatExitsOrIsKilled() throws Exception {
+        for (boolean isKilled : List.of(false, true)) {
+            String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+            Process jvm = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"),
+                    Forgetful.class.getName()).redirectErrorStream(true).start();
+            try {
+                assertEquals("ready", jvm.inputReader(UTF_8).readLine());
+                List<ProcessHandle> started = jvm.descendants().toList();
+                assertEquals(1, started.size());
+                if (isKilled) {
+                    jvm.toHandle().destroyForcibly();
+                } else {
+                    jvm.getOutputStream().close();
+                }
+                assertTrue(jvm.waitFor(60, SECONDS));
+                // Without an init process that reaps it, an orphan stays as a zombie, which has no command.
+                for (int left = 6000; started.get(0).info().command().isPresent(); left--) {
+                    assertTrue(left > 0, "klamm is still running");
+                    Thread.sleep(10);
+                }
+            } finally {
+                jvm.destroyForcibly();
+            }
+        }
+    }
+}
