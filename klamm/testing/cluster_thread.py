@@ -77,7 +77,7 @@ class ClusterThread:
         this process's environment variables for klamm's nodes.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
-        self._environ = environ
+        self._environ, self._is_quick = environ, False
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -112,7 +112,9 @@ class ClusterThread:
     def _await_start(self) -> bool:
         return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # downloading Kafka can take long
 
-    def stop(self) -> None:
+    def stop(self, *, is_quick: bool = False) -> None:
+        """Stop the cluster. With `is_quick`, a single node in memory skips its controlled shutdown."""
+        self._is_quick = is_quick
         self._end(None)
         if self._error is not None:
             raise self._error
@@ -252,7 +254,7 @@ class ClusterThread:
                     await self._starts.cancel()
                 # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
                 # leaders.
-                if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None):
+                if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None and not self._is_quick):
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(runner.stop(), TIMEOUT_S)
         finally:

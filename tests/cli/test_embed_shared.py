@@ -3,12 +3,14 @@
 import json
 import os
 import socket
+import ssl
 import subprocess
 import sys
 import threading
 import urllib.error
 import urllib.request
 from contextlib import closing, contextmanager
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
@@ -267,7 +269,7 @@ def test_an_id_that_is_in_use_is_refused(shared):
     shared.stop(cluster)
 
 
-def test_the_control_port_describes_the_cluster_and_only_the_private_one_has_secrets(shared):
+def test_the_control_port_describes_the_cluster(shared):
     def describe(url):
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}/cluster") as response:
             return json.load(response)
@@ -278,4 +280,17 @@ def test_the_control_port_describes_the_cluster_and_only_the_private_one_has_sec
     with pytest.raises(urllib.error.HTTPError, match="403") as refusal:
         describe(cluster["control"].rpartition("/")[0])
     refusal.value.close()
+    shared.stop(cluster)
+
+
+def test_a_public_control_port_has_no_client_settings(shared):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    cluster = shared.start({"secure": "tls", "control": port})
+    trust = ssl.create_default_context(cafile=cluster["client_config"]["ssl.ca.location"])
+    with closing(HTTPSConnection("localhost", port, context=trust, timeout=30)) as connection:
+        connection.request("GET", "/cluster")
+        assert json.load(connection.getresponse())["client_config"] == {
+            "bootstrap.servers": cluster["bootstrap_servers"]
+        }
     shared.stop(cluster)

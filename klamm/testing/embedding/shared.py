@@ -48,6 +48,7 @@ def serve(lines: Iterable[bytes], output: TextIO) -> None:
     clusters.send({"version": __version__})
     _warm_up()
     sys.setswitchinterval(0.001)  # after each system call, a cluster can wait this long for a busy one
+    gc.set_threshold(15_000, 1, 4000)  # as in a node's own process
     threading.Thread(target=clusters.collect_garbage, name="klamm-collector", daemon=True).start()
     with contextlib.suppress(KeyboardInterrupt):
         for line in lines:
@@ -188,7 +189,7 @@ class _Clusters:
                 self.send({"id": number, "ready": ready, "warnings": self._take_warnings(cluster)})
                 cluster.stopping.wait()
                 assert cluster.host is not None
-                cluster.host.stop()
+                cluster.host.stop(is_quick=True)
         except Exception as error:
             last = {"error": f"klamm has failed: {error!r}", "warnings": [traceback.format_exc().rstrip()]}
         cluster.host = None
