@@ -185,13 +185,14 @@ def test_a_stopped_cluster_frees_its_threads_ports_and_memory(shared, tmp_path):
             connect(cluster)
 
     lasting = shared.start()
+    before_mb = resident_mb()
     fill_and_stop({"data_dir": str(tmp_path / "first")})
     fill_and_stop({})
-    before, before_mb = usage(), resident_mb()
+    before = usage()
     for options in {}, {}, {}, {}, {"data_dir": str(tmp_path / "second")}:
         fill_and_stop(options)
     wait_until(lambda: all(now <= then for now, then in zip(usage(), before, strict=True)))
-    wait_until(lambda: resident_mb() < before_mb + 80)  # the four clusters in memory held 140 MB
+    wait_until(lambda: resident_mb() < before_mb + 50)  # the five clusters in memory held 180 MB
     shared.stop(lasting)
 
 
