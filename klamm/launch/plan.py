@@ -153,6 +153,10 @@ def plan_cluster(
     - `placed` has the nodes' addresses if the caller has already chosen them.
     """
     spec.check()
+    if spec.skip_unsupported:
+        from klamm.launch.skipped_settings import supported_settings
+
+        spec = spec._replace(settings=supported_settings(spec.settings, spec.listeners))
     properties = _read_properties(spec.config_file) if spec.config_file else []
     common = NodePlan(
         spec.profile,
@@ -192,14 +196,15 @@ def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
     """
     from klamm.faults.rules import RUN, RuleError, as_json, broker_rules, warn_if_unmatchable
 
-    rules, broker_ids = broker_rules(spec.faults), range(1, (spec.brokers or 1) + 1)
+    rules, broker_ids = broker_rules(spec.faults), range(spec.first_node_id, spec.first_node_id + (spec.brokers or 1))
     for rule in rules:
         if rule.registry is not None and not spec.services.keys() & {"registry", SHARED}:
             raise RuleError(f"the fault rule {rule.name} needs the Schema Registry: add --registry, or registry=True")
         if rule.followers is not None and len(broker_ids) < 2:
             raise RuleError(f"the fault rule {rule.name} needs followers: add --brokers 3, or brokers=3")
         if rule.followers is not None and not any(node_id in rule.followers for node_id in broker_ids):
-            raise RuleError(f"the fault rule {rule.name} names no broker: the brokers are 1 to {len(broker_ids)}")
+            brokers = f"{broker_ids[0]} to {broker_ids[-1]}"
+            raise RuleError(f"the fault rule {rule.name} names no broker: the brokers are {brokers}")
         if rule.do == RUN:
             from klamm.control.rule_controls import control_of
 
@@ -227,6 +232,7 @@ def nodes_in(directory: str) -> list[str]:
 
 
 def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> ClusterPlan:
+    node = _with_layout(spec, node, held)
     texts = _user_settings(node.properties or (), node.environ, node.overrides)
     has_log_dirs = bool(texts.keys() & {"log.dirs", "log.dir"})
     log_dir = None if spec.memory else spec.data_dir or (None if has_log_dirs else DEFAULT_DATA_DIR)
@@ -235,7 +241,8 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
             f"{log_dir} contains the nodes of a cluster ({', '.join(names)}): start it as before, with --brokers or "
             "Cluster(brokers=...), or use another directory"
         )
-    node = node._replace(log_dir=log_dir, host=spec.host, port=spec.port, services=spec.services)
+    first_port = None if spec.listeners else spec.port
+    node = node._replace(log_dir=log_dir, host=spec.host, port=first_port, services=spec.services)
     host, port = spec.host or DEFAULT_HOST, DEFAULT_PORT if spec.port is None else spec.port
     if held is not None:
         if "listeners" in texts and spec.secure is None:
@@ -256,6 +263,21 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
     return ClusterPlan(spec, [node._replace(held_ports=() if held is None else held.held)], preset)
 
 
+def _with_layout(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> NodePlan:
+    """Return a single node's plan with the options `first_node_id` and `listeners` as settings."""
+    texts, overrides = _user_settings(node.properties or (), node.environ, node.overrides), dict(node.overrides)
+    if spec.first_node_id != 1:
+        for name in sorted(texts.keys() & {"node.id", "broker.id"}):
+            raise ValueError(f"first_node_id cannot be combined with the setting {name}: remove one of them")
+        overrides["node.id"] = str(spec.first_node_id)
+    if spec.listeners:
+        from klamm.launch.broker_listeners import reserve
+
+        (text,) = spec.listeners
+        overrides["listeners"] = text if held is None else ",".join(map(str, reserve(text, texts, held)))
+    return node._replace(overrides=overrides)
+
+
 # -- several nodes --
 
 
@@ -264,8 +286,14 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
     from klamm.launch.service_ports import plan_services
     from klamm.server.config.sources.local_cluster import node_ids, refuse_reserved
 
-    refuse_reserved(_user_settings(common.properties or (), common.environ, common.overrides))
-    ids = node_ids(spec.brokers or 1, spec.controllers)
+    texts = _user_settings(common.properties or (), common.environ, common.overrides)
+    if spec.listeners:
+        from klamm.launch.broker_listeners import UNRESERVED, cluster_settings
+
+        common = common._replace(overrides={**common.overrides, **cluster_settings(spec.listeners, texts)})
+        texts = {name: text for name, text in texts.items() if name not in UNRESERVED}
+    refuse_reserved(texts)
+    ids = node_ids(spec.brokers or 1, spec.controllers, spec.first_node_id)
     brokers = [node_id for node_id, is_broker, _ in ids if is_broker]
     controllers = [node_id for node_id, _, is_controller in ids if is_controller]
     cluster_id, directory = cluster_id_from(common.environ), None
@@ -273,6 +301,8 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         directory = ClusterDirectory(spec.data_dir or DEFAULT_DATA_DIR)
         directory.check({*brokers, *controllers}, controllers, cluster_id)
         cluster_id = directory.cluster_id or cluster_id
+    if spec.listeners:
+        placed = _place_listeners(spec, brokers, controllers, directory, ports, common.overrides)
     if placed:
         nodes, clients = list(placed), {node.node_id: Address(node.host, node.port) for node in placed if node.port}
     else:
@@ -319,18 +349,7 @@ def _place_nodes(
     from klamm.server.config.sources.local_cluster import CLIENTS, LocalNode
 
     host, first = spec.host or DEFAULT_HOST, DEFAULT_PORT if spec.port is None else spec.port
-    fixed = {node_id: port for node_id in controllers if directory and (port := directory.controller_port(node_id))}
-    for node_id, port in fixed.items():
-        if port == first:
-            raise ConfigError("--port", first, f"another port: this one belongs to the controller of node {node_id}")
-        if not is_free(DEFAULT_HOST, port):
-            # The brokers would mistake that program for their controller, for example if this directory is a copy.
-            raise OSError(
-                errno.EADDRINUSE,
-                f"the controller of node {node_id} must keep port {port}, which is in use: stop the program that has "
-                "it, such as a copy of this cluster",
-            )
-        ports.take(DEFAULT_HOST, port)
+    fixed = _take_stored_ports(controllers, directory, ports, first)
     # In secured clusters and test clusters, only the client listeners get consecutive ports.
     is_numbered = bool(first) and spec.secure is None and not ports.is_for_test
     wanted = dict.fromkeys(brokers, 0)
@@ -356,6 +375,49 @@ def _place_nodes(
             controller_port = ports.take(DEFAULT_HOST, next(numbers) if is_numbered else 0)
         nodes.append(LocalNode(node_id, *address, controller_port))
     return nodes, clients
+
+
+def _place_listeners(
+    spec: ClusterSpec,
+    brokers: Sequence[int],
+    controllers: Sequence[int],
+    directory: ClusterDirectory | None,
+    ports: Ports,
+    settings: Mapping[str, str],
+) -> list[LocalNode]:
+    """Return the nodes with the listeners of `spec.listeners`. New controllers get free ports."""
+    from klamm.launch.broker_listeners import reserve
+    from klamm.server.config.sources.local_cluster import LocalNode
+
+    fixed = _take_stored_ports(controllers, directory, ports, 0)
+    nodes = {node_id: LocalNode(node_id, DEFAULT_HOST, 0, 0) for node_id in sorted({*brokers, *controllers})}
+    for node_id, text in zip(brokers, spec.listeners, strict=True):
+        own = reserve(text, settings, ports)
+        nodes[node_id] = LocalNode(node_id, own[0].host, own[0].port, 0, listeners=",".join(map(str, own)))
+    for node_id in controllers:
+        nodes[node_id] = nodes[node_id]._replace(controller_port=fixed.get(node_id) or ports.take(DEFAULT_HOST))
+    return list(nodes.values())
+
+
+def _take_stored_ports(
+    controllers: Sequence[int], directory: ClusterDirectory | None, ports: Ports, first: int
+) -> dict[int, int]:
+    """Reserve the controller ports that the metadata log has, and return them by node id. `first` is `--port`."""
+    from klamm.launch.ports import is_free
+
+    fixed = {node_id: port for node_id in controllers if directory and (port := directory.controller_port(node_id))}
+    for node_id, port in fixed.items():
+        if port == first:
+            raise ConfigError("--port", first, f"another port: this one belongs to the controller of node {node_id}")
+        if not is_free(DEFAULT_HOST, port):
+            # The brokers would mistake that program for their controller, for example if this directory is a copy.
+            raise OSError(
+                errno.EADDRINUSE,
+                f"the controller of node {node_id} must keep port {port}, which is in use: stop the program that has "
+                "it, such as a copy of this cluster",
+            )
+        ports.take(DEFAULT_HOST, port)
+    return fixed
 
 
 def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: ClusterDirectory | None) -> str:

@@ -73,6 +73,12 @@ class ClusterSpec(NamedTuple):
     """The topics to create at startup, such as "orders:6", or as mappings like the topics of a seed."""
     seed: str | Mapping[str, Any] | None = None
     """The topics, schemas and records to create at startup: the path of a file, or its content."""
+    first_node_id: int = 1
+    """The id of the first broker. The other brokers follow it."""
+    listeners: Sequence[str] = ()
+    """Each broker's value for the setting `listeners`. The first listener is the one for `bootstrap_servers`."""
+    skip_unsupported: bool = False
+    """Whether unknown names and unavailable Java classes in `settings` are ignored with a warning."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -121,9 +127,10 @@ class ClusterSpec(NamedTuple):
         if self.brokers is not None:
             from klamm.server.config.sources.local_cluster import node_ids
 
-            node_ids(self.brokers, self.controllers)
+            node_ids(self.brokers, self.controllers, self.first_node_id)
         elif self.controllers or self.restart:
             raise ValueError(f"{'--controllers' if self.controllers else '--restart'} requires --brokers")
+        self._check_layout()
         if self.profile not in PROFILES:
             raise ConfigError("--profile", self.profile, f"one of {', '.join(PROFILES)}")
         if self.memory and self.data_dir:
@@ -158,6 +165,21 @@ class ClusterSpec(NamedTuple):
             from klamm.faults.rules import broker_rules
 
             broker_rules(self.faults)
+
+    def _check_layout(self) -> None:
+        if self.first_node_id < 0:
+            raise ConfigError("first_node_id", self.first_node_id, "0 or more")
+        if self.secure is not None and (self.listeners or self.first_node_id != 1):
+            raise ValueError(f"--secure cannot be combined with {'listeners' if self.listeners else 'first_node_id'}")
+        if not self.listeners:
+            return
+        if len(self.listeners) != (self.brokers or 1):
+            raise ValueError(
+                f"listeners needs one item for each broker: {self.brokers or 1}, not {len(self.listeners)}"
+            )
+        if self.host or self.port or "listeners" in self.settings:
+            other = "--host" if self.host else "--port" if self.port else "the setting of that name"
+            raise ValueError(f"listeners cannot be combined with {other}: remove one of them")
 
     def check_as_arguments(self) -> None:
         """Like `check`, but error messages name the fields (`data_dir`) instead of the flags (`--data-dir`)."""
@@ -213,12 +235,12 @@ def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
 
 
 _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
-    **dict.fromkeys(("brokers", "controllers", "port"), ("an integer", (int,))),
-    **dict.fromkeys(("restart", "memory", "console_remote"), ("true or false", (bool,))),
+    **dict.fromkeys(("brokers", "controllers", "port", "first_node_id"), ("an integer", (int,))),
+    **dict.fromkeys(("restart", "memory", "console_remote", "skip_unsupported"), ("true or false", (bool,))),
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
-    **dict.fromkeys(("http_origins", "http_hosts"), ("a list of strings", (str,))),
+    **dict.fromkeys(("http_origins", "http_hosts", "listeners"), ("a list of strings", (str,))),
     **dict.fromkeys(("faults", "topics"), ("a list of strings or mappings", (str, Mapping))),
     "seed": ("a string with a path, or a mapping", (str, Mapping)),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),

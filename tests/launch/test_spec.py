@@ -27,8 +27,10 @@ def of_flags(*words):
 
 
 def test_flags_and_json_fill_every_field():
-    assert not [name for name, default in ClusterSpec._field_defaults.items() if getattr(FULL, name) is default]
-    assert of_flags(*FLAGS.split()) == ClusterSpec.from_json(json.dumps(FULL._asdict())) == FULL
+    without_flag = [name for name, default in ClusterSpec._field_defaults.items() if getattr(FULL, name) is default]
+    assert without_flag == ["first_node_id", "listeners", "skip_unsupported"]
+    text = json.dumps({name: value for name, value in FULL._asdict().items() if name not in without_flag})
+    assert of_flags(*FLAGS.split()) == ClusterSpec.from_json(text) == FULL
     assert of_flags() == ClusterSpec.from_json('{"registry": null}') == ClusterSpec()
     assert FULL.services == {"registry": True, "rest": 0, "metrics": 1, "console": 2, "http": 3}
     assert ClusterSpec().services == {}

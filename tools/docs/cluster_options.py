@@ -56,6 +56,12 @@ _DESCRIPTIONS: Final = {
         "host": "The [address to listen on](../guides/running.md#addresses). The default is 127.0.0.1.",
         "port": "The first broker's port, or 0 for free ports. The default is 9092 for `klamm start`, and 0 for a "
         "test cluster.",
+        "first_node_id": "The first broker's id. The default is 1. This option, `listeners` and `skip_unsupported` "
+        "exist for [`@EmbeddedKafka`](../guides/spring.md), so only JSON and Java have them.",
+        "listeners": "Each broker's listeners, instead of `host` and `port`, such as "
+        '`["PLAINTEXT://localhost:9092", "PLAINTEXT://localhost:0"]`. Port 0 is a free port. The bootstrap servers are '
+        "the first listener of each broker. All brokers need the same listener names, and klamm adds the controller "
+        "listener.",
     },
     "Storage": {
         "data_dir": "The [data directory](../guides/running.md#data-directory), which a later cluster can reuse. "
@@ -65,6 +71,8 @@ _DESCRIPTIONS: Final = {
     "Settings": {
         "settings": '[Broker settings](settings.md) under their Kafka names, such as `{"num.partitions": 6}`. They '
         "override the profile, the config file and the environment.",
+        "skip_unsupported": "Ignores unknown names in `settings`, and Java classes that klamm lacks, with a warning "
+        "for each. By default, they make startup fail. An invalid value is always an error.",
         "config_file": "A `server.properties` file with broker settings.",
         "profile": "The set of default settings: [`test`](test-profile.md) (the default), or `kafka` for Kafka's own "
         "defaults and behaviour.",
@@ -133,7 +141,8 @@ def _blocks() -> Iterator[str]:
             python_name = _PYTHON_NAMES.get(name, name)
             forms = {"Python": f"`{python_name}`"} if python_name in python_arguments else {}
             if name in ClusterSpec._fields:
-                forms["Command line"] = f"`{flags[_FLAG_DESTINATIONS.get(name, name)]}`"
+                if flag := flags.get(_FLAG_DESTINATIONS.get(name, name)):
+                    forms["Command line"] = f"`{flag}`"
                 forms["JSON"] = f'`"{name}"`: {_json_type(name)}'
             yield f"### {name}"
             yield paragraph(description)

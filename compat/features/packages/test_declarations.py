@@ -91,6 +91,7 @@ def test_cluster_options():
     services = re.search(r"enum Service \{\s*(.*?);", (JAVA / "Service.java").read_text())[1].lower().split(", ")
     java = re.findall(r'\b(?:with|adding|merging)\("(\w+)"', (JAVA / "Options.java").read_text())
     assert {*java, *services} == options
+    options -= {"first_node_id", "listeners", "skip_unsupported"}  # only Spring's embedded broker needs them
     assert typescript_members("Options") == options | {"start_timeout"}
     go = re.search(r"type Options struct \{.*?\n\}", (GO / "options.go").read_text(), re.S)[0]
     assert set(re.findall(r'json:"(\w+)', go)) == options

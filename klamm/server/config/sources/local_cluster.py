@@ -1,7 +1,7 @@
 """Generates the settings for a cluster on one machine: the nodes' roles, addresses and quorum.
 
-Brokers have the ids 1, 2, ... They are also the controllers, unless there are dedicated ones. The caller chooses the
-ports.
+By default, brokers have the ids 1, 2, ... They are also the controllers, unless there are dedicated ones. The caller
+chooses the ports.
 """
 
 from __future__ import annotations
@@ -50,6 +50,8 @@ class LocalNode(NamedTuple):
     controller_port: int
     controller_host: str = DEFAULT_HOST
     """The controller listener's host. It defaults to loopback, because that listener usually has no authentication."""
+    listeners: str = ""
+    """The broker's listeners, if the user has chosen them. `host` and `port` are those of the first one."""
 
     @property
     def roles(self) -> tuple[str, ...]:
@@ -71,15 +73,18 @@ class LocalNode(NamedTuple):
         return f"{self.controller_host}:{self.controller_port}"
 
 
-def node_ids(brokers: int, controllers: int = 0) -> list[tuple[int, bool, bool]]:
-    """Return (id, is_broker, is_controller) for each node. Raises ConfigError for invalid counts."""
+def node_ids(brokers: int, controllers: int = 0, first: int = 1) -> list[tuple[int, bool, bool]]:
+    """Return (id, is_broker, is_controller) for each node. `first` is the first broker's id. Raises ConfigError."""
     if brokers < 1:
         raise ConfigError("--brokers", str(brokers), "at least one broker")
     if brokers >= CONTROLLER_ID_FIRST:
         raise ConfigError("--brokers", str(brokers), f"at most {CONTROLLER_ID_FIRST - 1} brokers")
     if controllers < 0:
         raise ConfigError("--controllers", str(controllers), "a number of controllers")
-    ids = [(number, True, not controllers) for number in range(1, brokers + 1)]
+    if controllers and first + brokers > CONTROLLER_ID_FIRST:
+        expected = f"at most {CONTROLLER_ID_FIRST - brokers}, as the controllers begin at {CONTROLLER_ID_FIRST}"
+        raise ConfigError("first_node_id", str(first), expected)
+    ids = [(number, True, not controllers) for number in range(first, first + brokers)]
     return ids + [(number, False, True) for number in range(CONTROLLER_ID_FIRST, CONTROLLER_ID_FIRST + controllers)]
 
 
@@ -115,7 +120,9 @@ def settings_of(
         "controller.listener.names": CONTROLLER,
     }
     listeners = []
-    if node.port:
+    if node.listeners:
+        listeners.append(node.listeners)
+    elif node.port:
         listeners.append(f"{CLIENTS}://{address_text(node.host, node.port)}")
         settings["inter.broker.listener.name"] = CLIENTS
     if node.controller_port:

@@ -29,6 +29,20 @@ public final class Options {
         return with("brokers", count);
     }
 
+    /** Numbers the brokers from this id instead of 1. */
+    public Options firstNodeId(int id) {
+        return with("first_node_id", id);
+    }
+
+    /**
+     * Sets each broker's listeners, instead of {@link #host} and {@link #port}. Port 0 is a free port, and a broker's
+     * first listener is its bootstrap server. For two brokers:
+     * {@code listeners("PLAINTEXT://localhost:9092", "PLAINTEXT://localhost:0")}.
+     */
+    public Options listeners(String... ofEachBroker) {
+        return with("listeners", List.of(ofEachBroker));
+    }
+
     /** Separate controllers. Without them, the brokers are the controllers. */
     public Options controllers(int count) {
         return with("controllers", count);
@@ -64,6 +78,11 @@ public final class Options {
 
     public Options settings(Map<String, ?> settings) {
         return merging("settings", settings);
+    }
+
+    /** Ignores unknown settings, and Java classes that klamm lacks, with a warning instead of an error. */
+    public Options skipUnsupported() {
+        return with("skip_unsupported", true);
     }
 
     /** A server.properties. */
