@@ -11,7 +11,7 @@
   <description>spring-kafka-test with klamm as the broker of @EmbeddedKafka</description>
 
   <properties>
-    <jupiter.version>6.0.3</jupiter.version>
+    <jupiter.version>5.10.1</jupiter.version>
   </properties>
 
   <dependencies>
@@ -20,11 +20,14 @@
       <artifactId>klamm</artifactId>
       <version>${project.version}</version>
     </dependency>
-    <!-- Spring Boot replaces this version with its own. The exclusions are Kafka's broker. -->
+    <!--
+      This is the oldest supported version, so that the project's own always wins: Gradle takes the highest version,
+      and Maven the managed or nearest one. The exclusions are Kafka's broker, in all versions.
+    -->
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka-test</artifactId>
-      <version>4.1.1</version>
+      <version>3.1.0</version>
       <exclusions>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId></exclusion>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-metadata</artifactId></exclusion>
@@ -37,7 +40,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>2.0.17</version>
+      <version>1.7.36</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

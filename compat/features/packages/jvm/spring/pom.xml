@@ -13,23 +13,44 @@
   </dependencyManagement>
   <dependencies>
     <dependency>
-      <groupId>dev.klamm</groupId><artifactId>klamm-spring</artifactId><version>${klamm.version}</version><scope>test</scope>
-    </dependency>
-    <dependency>
       <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-test</artifactId><scope>test</scope>
     </dependency>
     <dependency>
       <groupId>${kafka.group}</groupId><artifactId>${kafka.artifact}</artifactId>
     </dependency>
   </dependencies>
+  <profiles>
+    <profile>
+      <id>klamm</id>
+      <activation><property><name>!kafka</name></property></activation>
+      <dependencies>
+        <dependency>
+          <groupId>dev.klamm</groupId><artifactId>klamm-spring</artifactId><version>${klamm.version}</version><scope>test</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>kafka</id>
+      <activation><property><name>kafka</name></property></activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.kafka</groupId><artifactId>spring-kafka-test</artifactId><scope>test</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
   <properties>
+    <!-- Spring for Apache Kafka 4 has no ZooKeeper mode: -Dwithout=ZooKeeperModeTest -->
+    <without>nothing</without>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <build>
     <plugins>
       <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
-      <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version></plugin>
+      <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version>
+        <configuration><testExcludes><exclude>**/${without}.java</exclude></testExcludes></configuration>
+      </plugin>
       <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.2</version></plugin>
     </plugins>
   </build>

@@ -1,8 +1,11 @@
 package dev.klamm.spring;
 
 import dev.klamm.Klamm;
+import dev.klamm.KlammException;
 import dev.klamm.Options;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashMap;
@@ -12,9 +15,11 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.function.Function;
 import org.apache.kafka.clients.admin.AdminClient;
-import org.apache.kafka.clients.admin.CreateTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
@@ -27,23 +32,32 @@ import org.springframework.util.Assert;
 /**
  * Spring's embedded broker, served by klamm. Spring creates its brokers by their class names and has no place for
  * another one, so this artifact has subclasses with those names, which precede Spring's own on the class path.
+ * This class behaves like Spring's KRaft broker.
  */
 public class KlammBroker implements EmbeddedKafkaBroker {
     private static final Duration ASSIGNMENT_TIMEOUT = Duration.ofSeconds(60);
+    private static final String BOOT_PROPERTY = "spring.kafka.bootstrap-servers";
 
-    private final int count;
-    private final int partitions;
+    // The fields have the names and types of Spring's, because tests read them with KafkaTestUtils.getPropertyValue.
+    final int count;
+    final Map<String, Object> brokerProperties = new HashMap<>();
+    int[] kafkaPorts;
+    private final int partitionsPerTopic;
     private final Set<String> topics = ConcurrentHashMap.newKeySet();
-    private final Map<String, Object> settings = new HashMap<>();
-    private int firstPort;
-    private int adminTimeoutSeconds = DEFAULT_ADMIN_TIMEOUT;
-    private String brokerListProperty = System.getProperty(BROKER_LIST_PROPERTY, "spring.kafka.bootstrap-servers");
+    private Duration adminTimeout = Duration.ofSeconds(10);
+    private String brokerListProperty = BOOT_PROPERTY;
+
+    /** The port of each broker's client listener, or null before the first startup. */
+    volatile int[] boundPorts;
     private volatile Klamm klamm;
-    private volatile String servers;
+    private volatile Layout layout;
+    private Path jaasFile;
 
     public KlammBroker(int count, int partitions, String... topics) {
+        Assert.isTrue(count > 0, () -> "count must be at least 1, not " + count);
         this.count = count;
-        this.partitions = partitions;
+        this.kafkaPorts = new int[count];
+        this.partitionsPerTopic = partitions;
         this.topics.addAll(topics == null ? List.of() : List.of(topics));
     }
 
@@ -53,71 +67,112 @@ public class KlammBroker implements EmbeddedKafkaBroker {
             Assert.notNull(own.klamm, BROKER_NEEDED);
             return own.klamm;
         }
-        throw new IllegalStateException("this broker is not klamm: remove the dependency spring-kafka-test, or "
-                + "declare klamm-spring before it");
+        throw new IllegalStateException("this broker is not klamm: declare klamm-spring before spring-kafka-test");
     }
 
     @Override
     public synchronized void afterPropertiesSet() {
-        if (klamm == null) {
-            klamm = Klamm.start(options());
-            servers = klamm.bootstrapServers();
-            System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, getBrokersAsString());
-            if (brokerListProperty != null) {
-                System.setProperty(brokerListProperty, getBrokersAsString());
+        if (klamm != null) {
+            return;
+        }
+        layout = newLayout();
+        jaasFile = layout.usesSasl() ? JaasFile.write(layout.listeners) : null;
+        try {
+            klamm = start();
+        } finally {
+            if (klamm == null) {
+                deleteJaasFile();
             }
+        }
+        boundPorts = brokers(klamm).stream().map(Klamm.Node::address)
+                .mapToInt(address -> Integer.parseInt(address.substring(address.lastIndexOf(':') + 1))).toArray();
+        addressProperties().forEach(name -> System.setProperty(name, getBrokersAsString()));
+    }
+
+    Layout newLayout() {
+        Map<String, String> defaults = Map.of("num.partitions", String.valueOf(partitionsPerTopic),
+                "offsets.topic.replication.factor", String.valueOf(count), "group.initial.rebalance.delay.ms", "0");
+        return new Layout(true, kafkaPorts, defaults, brokerProperties);
+    }
+
+    Layout layout() {
+        Assert.notNull(layout, BROKER_NEEDED);
+        return layout;
+    }
+
+    /** Spring's KRaft broker ignores fixed ports, so a port that is in use must not keep klamm from starting. */
+    private Klamm start() {
+        try {
+            return Klamm.start(options(true));
+        } catch (KlammException error) {
+            if (!layout.hasOptionalPorts() || Thread.currentThread().isInterrupted()) {
+                throw error;
+            }
+            Klamm onFreePorts = Klamm.start(options(false));
+            Warnings.print("using free ports, as Spring's KRaft broker does. With the fixed ports, "
+                    + error.getMessage());
+            return onFreePorts;
         }
     }
 
-    private Options options() {
-        Options options = new Options().brokers(count).port(firstPort)
-                .setting("num.partitions", partitions).setting("default.replication.factor", 1);
-        if (count == 1) {
-            options = options.memory();
-            if (!settings.containsKey("broker.id")) {
-                options = options.setting("node.id", 0); // as in Kafka's test kit
-            }
+    private Options options(boolean withFixedPorts) {
+        Options options = layout.options(withFixedPorts)
+                .topics(topics.stream().map(name -> name + ":" + partitionsPerTopic + ":" + count)
+                        .toArray(String[]::new));
+        return jaasFile == null ? options : options.setting(JaasFile.SETTING, jaasFile.toString());
+    }
+
+    static List<Klamm.Node> brokers(Klamm cluster) {
+        return cluster.nodes().stream().filter(node -> node.roles().contains("broker")).toList();
+    }
+
+    /** Returns the names of the system properties that get the brokers' addresses. */
+    List<String> addressProperties() {
+        List<String> names = new ArrayList<>(List.of(SPRING_EMBEDDED_KAFKA_BROKERS));
+        if (brokerListProperty != null) {
+            names.add(brokerListProperty);
         }
-        if (String.valueOf(settings.get("listeners")).contains("EXTERNAL://")) { // the kit's name for its listener
-            options = options.setting("listener.security.protocol.map",
-                    "EXTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT");
-            if (!settings.containsKey("security.inter.broker.protocol")) {
-                options = options.setting("inter.broker.listener.name", "EXTERNAL");
-            }
+        String named = System.getProperty(BROKER_LIST_PROPERTY);
+        if (named != null && (brokerListProperty == null || brokerListProperty.equals(BOOT_PROPERTY))) {
+            names.add(named);
         }
-        Map<String, Object> given = new HashMap<>(settings);
-        given.keySet().removeAll(Set.of("log.dir", "log.dirs")); // the kit replaces them too: each start is empty
-        return options.settings(given)
-                .topics(topics.stream().map(topic -> topic + ":" + partitions + ":" + count).toArray(String[]::new));
+        return names;
     }
 
     @Override
     public synchronized void destroy() {
-        if (klamm != null) {
-            klamm.close();
+        try {
+            if (klamm != null) {
+                klamm.close();
+            }
+        } finally {
             klamm = null;
+            deleteJaasFile();
         }
+    }
+
+    private void deleteJaasFile() {
+        if (jaasFile != null && !jaasFile.toFile().delete()) {
+            Warnings.print("cannot delete " + jaasFile + ", which has the brokers' JAAS configuration");
+        }
+        jaasFile = null;
     }
 
     @Override
     public EmbeddedKafkaBroker kafkaPorts(int... ports) {
         Assert.isTrue(ports.length == count, () -> count + " brokers need as many ports: " + Arrays.toString(ports));
-        for (int i = 1; i < count; i++) {
-            Assert.isTrue(ports[i] == (ports[0] == 0 ? 0 : ports[0] + i),
-                    () -> "klamm needs consecutive ports, or 0 for all brokers: " + Arrays.toString(ports));
-        }
-        firstPort = ports[0];
+        kafkaPorts = ports.clone();
         return this;
     }
 
     @Override
     public EmbeddedKafkaBroker brokerProperties(Map<String, String> properties) {
-        settings.putAll(properties);
+        brokerProperties.putAll(properties);
         return this;
     }
 
     public EmbeddedKafkaBroker brokerProperty(String name, Object value) {
-        settings.put(name, value);
+        brokerProperties.put(name, value);
         return this;
     }
 
@@ -127,9 +182,9 @@ public class KlammBroker implements EmbeddedKafkaBroker {
         return this;
     }
 
-    @Override
+    /** Implements a method that Spring's interface has since 3.2. */
     public EmbeddedKafkaBroker adminTimeout(int seconds) {
-        adminTimeoutSeconds = seconds;
+        adminTimeout = Duration.ofSeconds(seconds);
         return this;
     }
 
@@ -139,8 +194,8 @@ public class KlammBroker implements EmbeddedKafkaBroker {
 
     @Override
     public String getBrokersAsString() {
-        Assert.notNull(servers, BROKER_NEEDED);
-        return servers;
+        Assert.notNull(boundPorts, BROKER_NEEDED);
+        return String.join(",", Arrays.stream(boundPorts).mapToObj(port -> "localhost:" + port).toList());
     }
 
     @Override
@@ -150,7 +205,7 @@ public class KlammBroker implements EmbeddedKafkaBroker {
 
     @Override
     public int getPartitionsPerTopic() {
-        return partitions;
+        return partitionsPerTopic;
     }
 
     public void doWithAdmin(java.util.function.Consumer<AdminClient> action) {
@@ -161,14 +216,15 @@ public class KlammBroker implements EmbeddedKafkaBroker {
     }
 
     public <T> T doWithAdminFunction(Function<AdminClient, T> action) {
-        try (AdminClient admin = AdminClient.create(of(this).clientProperties())) {
+        try (AdminClient admin = AdminClient.create(Map.of("bootstrap.servers", getBrokersAsString()))) {
             return action.apply(admin);
         }
     }
 
     @Override
     public void addTopics(String... names) {
-        throwFirst(addTopicsWithResults(names));
+        throwFirst(create(newTopics(names)));
+        topics.addAll(List.of(names));
     }
 
     @Override
@@ -178,15 +234,26 @@ public class KlammBroker implements EmbeddedKafkaBroker {
 
     @Override
     public Map<String, Exception> addTopicsWithResults(String... names) {
-        return create(Arrays.stream(names).distinct().map(name -> new NewTopic(name, partitions, (short) count))
-                .toList());
+        List<NewTopic> added = newTopics(names);
+        topics.addAll(List.of(names));
+        return create(added);
     }
 
+    private List<NewTopic> newTopics(String... names) {
+        Assert.notNull(klamm, BROKER_NEEDED);
+        return Arrays.stream(names).distinct().map(name -> new NewTopic(name, partitionsPerTopic, (short) count))
+                .toList();
+    }
+
+    /** As in Spring, a replica assignment cannot have more partitions than there are brokers. */
     @Override
     public Map<String, Exception> addTopicsWithResults(NewTopic... added) {
+        Assert.notNull(klamm, BROKER_NEEDED);
         for (NewTopic topic : added) {
-            Assert.isTrue(!topics.contains(topic.name()), () -> "topic already exists: " + topic);
+            Assert.isTrue(topics.add(topic.name()), () -> "topic already exists: " + topic);
             Assert.isTrue(topic.replicationFactor() <= count, () -> "more replicas than brokers: " + topic);
+            Assert.isTrue(topic.replicasAssignments() == null || topic.replicasAssignments().size() <= count,
+                    () -> "more assigned partitions than brokers: " + topic);
         }
         return create(List.of(added));
     }
@@ -194,19 +261,20 @@ public class KlammBroker implements EmbeddedKafkaBroker {
     /** The result has null for a topic that was created. */
     private Map<String, Exception> create(List<NewTopic> added) {
         Map<String, Exception> results = new HashMap<>();
-        CreateTopicsOptions limit = new CreateTopicsOptions().timeoutMs(adminTimeoutSeconds * 1000);
-        doWithAdmin(admin -> admin.createTopics(added, limit).values().forEach((name, result) -> {
-            try {
-                result.get();
-                results.put(name, null);
-            } catch (ExecutionException error) {
-                results.put(name, error);
-            } catch (InterruptedException error) {
-                throw new InterruptException(error);
-            }
-        }));
-        topics.addAll(results.keySet());
+        doWithAdmin(admin -> admin.createTopics(added).values()
+                .forEach((name, result) -> results.put(name, errorOf(result))));
         return results;
+    }
+
+    private Exception errorOf(Future<Void> result) {
+        try {
+            result.get(adminTimeout.toSeconds(), TimeUnit.SECONDS);
+            return null;
+        } catch (ExecutionException | TimeoutException error) {
+            return error;
+        } catch (InterruptedException error) {
+            throw new InterruptException(error);
+        }
     }
 
     private static void throwFirst(Map<String, Exception> results) {

@@ -28,7 +28,7 @@ import org.springframework.kafka.test.EmbeddedKafkaZKBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 
-@EmbeddedKafka(topics = "orders", partitions = 3, adminTimeout = 60,
+@EmbeddedKafka(topics = "orders", partitions = 3,
         brokerProperties = {"log.dir=unused", "log.retention.hours=1"})
 class KlammBrokerTest {
     private static List<Integer> ids(EmbeddedKafkaBroker broker) {
@@ -54,7 +54,7 @@ class KlammBrokerTest {
         assertEquals(List.of(0), ids(broker));
         assertFalse(Files.exists(Path.of("unused")));
         assertThrows(ClassNotFoundException.class, () -> Class.forName("kafka.server.KafkaConfig"));
-        var settings = KafkaTestUtils.consumerProps(broker, "billing", false);
+        var settings = KafkaTestUtils.consumerProps("billing", "false", broker);
         try (var producer = new KafkaProducer<Integer, String>(KafkaTestUtils.producerProps(broker));
                 var consumer = new KafkaConsumer<Integer, String>(settings)) {
             producer.send(new ProducerRecord<>("orders", "skipped"));
@@ -82,11 +82,11 @@ class KlammBrokerTest {
     void severalBrokersHaveFixedPorts() {
         int port = freePorts();
         var broker = new EmbeddedKafkaKraftBroker(2, 1, "orders");
-        assertThrows(IllegalArgumentException.class, () -> broker.kafkaPorts(port, port + 2));
-        broker.kafkaPorts(port, port + 1).brokerListProperty("servers").afterPropertiesSet();
+        assertThrows(IllegalArgumentException.class, () -> broker.kafkaPorts(port));
+        broker.kafkaPorts(port + 1, port).brokerListProperty("servers").afterPropertiesSet();
         try {
-            assertEquals("localhost:" + port + ",localhost:" + (port + 1), System.getProperty("servers"));
-            assertEquals(List.of(1, 2), ids(broker));
+            assertEquals("localhost:" + (port + 1) + ",localhost:" + port, System.getProperty("servers"));
+            assertEquals(List.of(0, 1), ids(broker));
         } finally {
             broker.destroy();
         }
@@ -97,11 +97,13 @@ class KlammBrokerTest {
         int port = freePorts();
         String address = "localhost:" + port;
         for (String listeners : List.of("PLAINTEXT://%s", "EXTERNAL://%s,CONTROLLER://localhost:0")) {
-            var broker = new EmbeddedKafkaZKBroker(1).brokerProperty("listeners", listeners.formatted(address));
-            broker.kafkaPorts(listeners.startsWith("PLAINTEXT") ? port : 0).afterPropertiesSet();
+            boolean isKraft = listeners.startsWith("EXTERNAL");
+            KlammBroker broker = isKraft ? new EmbeddedKafkaKraftBroker(1, 1) : new EmbeddedKafkaZKBroker(1);
+            broker.brokerProperty("listeners", listeners.formatted(address)).afterPropertiesSet();
             try {
                 broker.addTopics("orders");
-                assertEquals(address, System.getProperty("spring.embedded.kafka.brokers"));
+                assertEquals(isKraft ? address : "127.0.0.1:" + port,
+                        System.getProperty("spring.embedded.kafka.brokers"));
             } finally {
                 broker.destroy();
             }

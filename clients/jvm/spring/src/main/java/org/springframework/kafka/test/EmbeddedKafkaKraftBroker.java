@@ -13,10 +13,4 @@ public class EmbeddedKafkaKraftBroker extends KlammBroker {
         super.kafkaPorts(ports);
         return this;
     }
-
-    /** With the host name of Kafka's test kit, which tests compare. */
-    @Override
-    public String getBrokersAsString() {
-        return super.getBrokersAsString().replace(LOOPBACK + ":", "localhost:");
-    }
 }
