@@ -6,8 +6,8 @@ import org.junit.platform.launcher.LauncherSession;
 import org.junit.platform.launcher.LauncherSessionListener;
 
 /**
- * Warns before the first test if the class path keeps klamm from replacing Spring's broker. It looks up Spring's classes
- * by name, because it must work with versions that the rest of this artifact does not support.
+ * Warns before the first test if the class path keeps klamm from replacing Spring's broker. It looks up Spring's
+ * classes by name, because it must work with versions that the rest of this artifact does not support.
  */
 public final class ClassPathCheck implements LauncherSessionListener {
     private static final AtomicBoolean HAS_RUN = new AtomicBoolean();
