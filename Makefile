@@ -11,7 +11,7 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems
 
-.PHONY: run test check lint types contracts docs wheel wheels archives image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: run test check lint types contracts docs wheel wheels archive archives image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -74,7 +74,10 @@ wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its d
 wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/reference/platforms.md
 	$(BIN)/python -m tools.release.wheels
 
-archives: $(STAMP) ## the archives with Python in dist/, for four platforms; needs Debian and micromamba
+archive: ## this machine's archive with Python in dist/; needs only Python
+	$(PYTHON) -m tools.release.archives --here
+
+archives: $(STAMP) ## the release archives in dist/, for five platforms; see docs/reference/platforms.md
 	$(BIN)/python -m tools.release.archives
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman

@@ -12,8 +12,9 @@ import traceback
 from pathlib import Path
 
 from tools.release import installed_broker
+from tools.release.platforms import Platform
 from tools.release.programs import Failed, uv
-from tools.release.pythons import VERSIONS, NoPython, Platform, python
+from tools.release.pythons import VERSIONS, NoPython, python
 from tools.release.wheels import build_all
 
 OPTIONAL = ("lz4", "zstandard", "crc32c", "uvloop")

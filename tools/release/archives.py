@@ -1,6 +1,7 @@
-"""Builds the archives that bundle CPython, klamm and its dependencies, for all platforms. Needs Linux and micromamba.
+"""Builds the archives that bundle CPython, klamm and its dependencies, from the versions in pinned/.
 
-    python -m tools.release.archives [--into FOLDER] [PLATFORM...]    # `make archives`; the default is dist/
+    python -m tools.release.archives --here           # `make archive`: for this machine, on any system
+    python -m tools.release.archives [PLATFORM...]    # `make archives`: for a release, on Debian for x86-64
 
 Next to each archive it writes `NAME.zip.files`, with a line `SIZE CRC32 PATH` for each file. The packages in clients/
 use this list to verify their cache.
@@ -10,40 +11,24 @@ from __future__ import annotations
 
 import argparse
 import fnmatch
-import json
+import hashlib
 import shutil
 import sys
 import tempfile
 import zipfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from importlib.metadata import distributions
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from compat.harness.kafka_jars import ROOT, cache_dir, cache_lock
 from klamm import __version__
-from tools.release import wheels
-from tools.release.programs import Failed, run, uv
-from tools.release.pythons import ARM, GLIBC, MACOS, PLATFORMS, WINDOWS, X86, Platform, python
-from tools.release.pythons import this_platform as here
+from tools.release import conda_python
+from tools.release.conda_python import VERSION, Package
+from tools.release.platforms import GLIBC, TARGETS, WINDOWS, Platform, this_platform, this_target
+from tools.release.programs import PINNED, ROOT, Failed, run, run_tool, uv
+from tools.release.wheel_build import pure_wheel, wheel_with
 
-VERSION: Final = "3.11"
 SIZE_MAX: Final = 35_000_000
-_PLATFORMS: Final = {(each.system, each.processor): each for each in PLATFORMS}
-TARGETS: Final = {
-    "linux-x86_64": (_PLATFORMS[GLIBC, X86], "linux-64"),
-    "linux-arm64": (_PLATFORMS[GLIBC, ARM], "linux-aarch64"),
-    "macos-arm64": (_PLATFORMS[MACOS, ARM], "osx-arm64"),
-    "windows-x86_64": (_PLATFORMS[WINDOWS, X86], "win-64"),
-}
-"""The name of an archive -> its platform, and the name that conda-forge has for that."""
-_UNUSED: Final = (
-    "site-packages", "__pycache__", "test", "idlelib", "tkinter", "turtle*", "lib2to3", "ensurepip", "distutils",
-    "venv", "pydoc_data", "config-3*", "sqlite3", "curses", "msilib", "dbm", "*.ico",
-    "_tkinter.*", "_sqlite3.*", "_curses*", "readline.*", "nis.*", "_crypt.*", "_msi.*", "_test*", "*_test.*", "xx*",
-    "_xx*", "ossaudiodev.*", "audioop.*", "winsound.*", "_dbm.*", "_gdbm.*",
-)  # fmt: skip
-"""Parts of Python. Some would bring libraries under the GPL."""
 _UNUSED_OF_PACKAGES: Final = (
     "*.pyi",
     "*.pyx",
@@ -59,37 +44,140 @@ _UNUSED_OF_PACKAGES: Final = (
 )
 _UNUSED_PACKAGES: Final = ("bin", "klamm/kit", "[pP]ygments*", "markdown_it*", "mdurl*")
 """The compatibility kit needs pytest, and klamm prints neither code nor Markdown with `rich`."""
-_OF_THE_SYSTEM: Final = ("ucrt", "libgcc")
 _FILES: Final = Path(__file__).with_name("archive")
 _DATE: Final = (2026, 1, 1, 0, 0, 0)
+_INPUTS: Final = ("klamm", "tools/release", "pyproject.toml", "hatch_build.py")
+_COMPILE_NATIVE: Final = """
+import pathlib, sys, hatch_build
+sys.exit(hatch_build.build(hatch_build.SOURCES, pathlib.Path(sys.argv[1]), ["-I" + sys.argv[2]]) or None)
+"""
 
 
-class _Package(NamedTuple):
-    name: str
-    version: str
-    licence: str
-    licence_files: Iterable[Path]
-    folder: Path
+def build_here(folder: Path) -> Path:
+    """Build this machine's archive, unless `folder` has one from the same sources. Raises Failed.
+
+    It needs no program except Python. The archive has native code if the machine has a C compiler.
+    """
+    name = _own_target()
+    archive, stamp = folder / f"klamm-{__version__}-{name}.zip", folder / f".{name}.inputs"
+    inputs = _digest_of_inputs()
+    if all(map(Path.exists, (archive, stamp, list_of(archive)))) and stamp.read_text() == inputs + _digest(archive):
+        return archive
+    with tempfile.TemporaryDirectory() as temporary:
+        work = Path(temporary).resolve()
+        python = _own_python(work)
+        root = _assemble(name, _own_wheel(python, work), python, work)
+        if TARGETS[name][0].system == GLIBC and shutil.which("strip"):
+            _strip("strip", root)
+        _zip(root, folder, level=3)  # level 9 saves a tenth of the size, and takes ten times as long
+    stamp.write_text(inputs + _digest(archive))
+    return archive
 
 
-def build(name: str, folder: Path) -> Path:
-    """The archive of one of TARGETS. Raises Failed, NoPython."""
-    platform, subdir = TARGETS[name]
-    with tempfile.TemporaryDirectory() as work:
-        root = Path(work, f"klamm-{__version__}-{name}")
-        contents = _add_python(platform, _conda_packages(subdir), root / "python")
-        contents += _add_klamm(platform, Path(work), root / "packages")
-        if platform.system == GLIBC:  # a stripped file of macOS would need a new signature
-            tool = "strip" if (platform.system, platform.processor) == here() else "llvm-strip"
+def build(name: str, folder: Path, wheels: Path | None = None) -> Path:
+    """Build the release archive for one of TARGETS, with a wheel from the folder `wheels` if given. Raises Failed."""
+    from tools.release.wheels import wheel_for  # needs the development environment
+
+    platform = TARGETS[name][0]
+    with tempfile.TemporaryDirectory() as temporary:
+        work = Path(temporary).resolve()
+        wheel = _built_wheel(platform, wheels) if wheels else wheel_for(platform, work)
+        root = _assemble(name, wheel, _own_python(work), work)
+        if platform.system == GLIBC:  # a stripped macOS file would need a new signature
+            tool = "strip" if name == this_target() else "llvm-strip"
             run(ROOT / ".ci/need", "strip:binutils" if tool == "strip" else "llvm-strip:llvm")
-            files = [path for path in (root / "python").rglob("*") if path.is_file() and _is_elf(path)]
-            run(tool, "--strip-unneeded", *files)
-            run(tool, "--strip-debug", *(path for path in (root / "packages").rglob("*.so")))
-        _add_texts(platform, contents, root)
-        archive = _zip(root, folder)
+            _strip(tool, root)
+        archive = _zip(root, folder, level=9)
     if archive.stat().st_size > SIZE_MAX:
         raise Failed(f"{archive.name} has {archive.stat().st_size:,} bytes, more than {SIZE_MAX:,}")
     return archive
+
+
+def list_of(archive: Path) -> Path:
+    return archive.with_name(f"{archive.name}.files")
+
+
+def unpack(archive: Path, folder: Path) -> Path:
+    """Unpack an archive with the modes of its files, and return its top directory."""
+    with zipfile.ZipFile(archive) as file:
+        for entry in file.infolist():
+            Path(file.extract(entry, folder)).chmod(entry.external_attr >> 16 & 0o777)
+    return folder / archive.stem
+
+
+def _own_target() -> str:
+    if name := this_target():
+        return name
+    raise Failed(
+        f"there is no archive for {', '.join(this_platform())}, because conda-forge has no Python for it. "
+        f"Install klamm with pip instead, and put it on PATH: pip install {ROOT}"
+    )
+
+
+def _digest(file: Path) -> str:
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def _digest_of_inputs() -> str:
+    paths = [path for name in _INPUTS for path in (ROOT / name, *sorted((ROOT / name).rglob("*")))]
+    files = [path for path in paths if path.suffix not in (".pyc", ".so") and path.is_file()]
+    lines = [f"{_digest(path)} {path.relative_to(ROOT)}" for path in files]
+    return hashlib.sha256(repr([lines, _has_compiler()]).encode()).hexdigest()
+
+
+def _own_python(work: Path) -> Path:
+    """Assemble this machine's pinned Python. It compiles the bytecode, so the user's Python can be a newer one."""
+    name, home = _own_target(), work / "compiler"
+    packages = conda_python.pinned_packages(name)
+    conda_python.assemble(name, packages, home, str(conda_python.standard_library(name, packages)))
+    return conda_python.program(name, home)
+
+
+def _has_compiler() -> bool:
+    if sys.platform == "darwin":  # without the developer tools, `cc` opens a dialog that installs them
+        try:
+            run("xcode-select", "--print-path")
+        except Failed:
+            return False
+    return sys.platform != "win32" and any(map(shutil.which, ("cc", "gcc", "clang")))
+
+
+def _own_wheel(python: Path, work: Path) -> Path:
+    name, reason = _own_target(), "it needs a C compiler, and Linux or macOS"
+    if _has_compiler():
+        module = work / "_native.abi3.so"
+        include = conda_python.python_folder(conda_python.pinned_packages(name)) / f"include/python{VERSION}"
+        try:
+            run_tool("hatchling", "-c", _COMPILE_NATIVE, module, include, cwd=ROOT)
+            return wheel_with(module, TARGETS[name][0], [python], work)
+        except Failed as error:
+            reason = str(error)
+    print(f"The archive works without the optional C extension, which was not built: {reason}", flush=True)
+    return pure_wheel(work)
+
+
+def _built_wheel(platform: Platform, folder: Path) -> Path:
+    for tags in (f"cp311-abi3-{platform.tag}", "py3-none-any"):
+        if (wheel := folder / f"klamm-{__version__}-{tags}.whl").exists():
+            return wheel.resolve()
+    raise Failed(f"{folder} has no wheel of klamm {__version__}: run `make wheels` first")
+
+
+def _assemble(name: str, wheel: Path, python: Path, work: Path) -> Path:
+    """Create the archive's top directory in `work`. `python` compiles the bytecode."""
+    platform, root = TARGETS[name][0], work / f"klamm-{__version__}-{name}"
+    packages = conda_python.pinned_packages(name)
+    contents = conda_python.assemble(name, packages, root / "python")
+    _add_standard_library(conda_python.standard_library(name, packages), root / "python", python)
+    contents += _add_klamm(platform, wheel, root / "packages", python)
+    _add_texts(platform, contents, root)
+    return root
+
+
+def _strip(tool: str, root: Path) -> None:
+    files = [path for path in (root / "python").rglob("*") if path.is_file() and _is_elf(path)]
+    run(tool, "--strip-unneeded", *files)
+    run(tool, "--strip-debug", *(root / "packages").rglob("*.so"))
 
 
 def _is_elf(path: Path) -> bool:
@@ -97,120 +185,54 @@ def _is_elf(path: Path) -> bool:
         return file.read(4) == b"\x7fELF"
 
 
-def _conda_packages(subdir: str) -> list[_Package]:
-    """As conda-forge has built them. An installation would write its own path into the files, and break signatures."""
-    root = cache_dir() / "conda"
-    variables = {"CONDA_OVERRIDE_OSX": "11.0", "CONDA_OVERRIDE_GLIBC": "2.28", "CONDA_PKGS_DIRS": str(root / "pkgs")}
-    with cache_lock("conda"):
-        plan = run("micromamba", "create", "-y", "-q", "-r", root, "-n", subdir, "--platform", subdir, "--json",
-                   "--download-only", "--override-channels", "-c", "conda-forge", f"python={VERSION}.*",
-                   env=variables)  # fmt: skip
-    unpacked = {}
-    for pattern in ("*/info/index.json", "*/*/*/*/*/info/index.json"):  # by the version of micromamba
-        for index in (root / "pkgs").glob(pattern):
-            unpacked[json.loads(index.read_text()).get("subdir"), index.parents[1].name] = index.parents[1]
-    packages = []
-    for row in json.loads(plan)["actions"]["LINK"]:
-        folder = unpacked[row["subdir"], f"{row['name']}-{row['version']}-{row['build']}"]
-        texts = [path for path in folder.glob("info/licenses/**/*") if path.suffix.lower() not in (".docx", ".rtf")]
-        packages.append(_Package(row["name"], row["version"], row["license"], texts, folder))
-    return packages
-
-
-def _add_python(platform: Platform, packages: list[_Package], home: Path) -> list[_Package]:
-    """Returns the packages of which it has used a file."""
-    (own,) = (package for package in packages if package.name == "python")
-    if platform.system == WINDOWS:
-        library, modules, libraries = own.folder / "Lib", home / "DLLs", home
-        shutil.copytree(own.folder / "DLLs", modules, ignore=shutil.ignore_patterns(*_UNUSED))
-        for name in ("python.exe", "python3.dll", f"python{VERSION.replace('.', '')}.dll"):
-            shutil.copy(own.folder / name, home)
-        paths, path_file = ["python.zip", "DLLs", "../packages"], home / "python._pth"
-    else:
-        library, libraries = own.folder / f"lib/python{VERSION}", home / "lib"
-        modules = libraries / f"python{VERSION}/lib-dynload"  # they look for their libraries two folders up
-        shutil.copytree(library / "lib-dynload", modules, ignore=shutil.ignore_patterns(*_UNUSED))
-        (home / "bin").mkdir()
-        shutil.copy(own.folder / f"bin/python{VERSION}", home / "bin/python3")
-        paths = ["../python.zip", f"../lib/python{VERSION}/lib-dynload", "../../packages"]
-        path_file = home / "bin/python3._pth"
-    # With this file Python ignores PYTHONPATH and its like, also in klamm's child processes.
-    path_file.write_text("\n".join([*paths, "import site\n"]))
+def _add_standard_library(library: Path, home: Path, python: Path) -> None:
     sources = home / "sources"
-    shutil.copytree(library, sources, ignore=shutil.ignore_patterns("lib-dynload", *_UNUSED))
+    shutil.copytree(library, sources, ignore=shutil.ignore_patterns("lib-dynload", *conda_python.UNUSED))
     shutil.copy(_FILES / "sitecustomize.py", sources)
-    _compile(sources, keeps_sources=False)
+    _compile(python, [sources], keeps_sources=False)
     with zipfile.ZipFile(home / "python.zip", "w") as archive:
         for path in sorted(sources.rglob("*.pyc")):
             archive.writestr(zipfile.ZipInfo(path.relative_to(sources).as_posix(), _DATE), path.read_bytes())
     shutil.rmtree(sources)
-    return [own, *_add_libraries([package for package in packages if package.name != "python"], home, libraries)]
 
 
-def _add_libraries(packages: list[_Package], home: Path, folder: Path) -> list[_Package]:
-    """A program has the names of its libraries among its bytes, in every format."""
-    patterns = ("lib/*.so.*", "lib/*.dylib", "Library/bin/*.dll")
-    offered = {
-        path.name: (package, path)
-        for package in packages
-        for pattern in patterns
-        for path in package.folder.glob(pattern)
-        if package.name not in _OF_THE_SYSTEM and path.is_file()
-    }
-    used, unread = {}, [path for path in home.rglob("*") if path.is_file() and path.suffix != ".zip"]
-    while unread:
-        content = unread.pop().read_bytes().lower()
-        for name in [name for name in offered if any(f"{mark}{name.lower()}\0".encode() in content for mark in "\0/")]:
-            package, path = offered.pop(name)
-            used[package.name] = package
-            unread.append(Path(shutil.copy(path, folder / name)))
-    return list(used.values())
-
-
-def _add_klamm(platform: Platform, work: Path, folder: Path) -> list[_Package]:
-    """With its dependencies, which it returns. It has native code if this machine can load that."""
+def _add_klamm(platform: Platform, wheel: Path, folder: Path, python: Path) -> list[Package]:
+    """Install klamm and its pinned dependencies, and return them. The pins add lz4 to a pure wheel too."""
     uv("pip", "install", "--target", folder, "--python-platform", platform.uv_name, "--python-version", VERSION,
-       "--only-binary", ":all:", "--link-mode", "copy", wheels.wheel_for(platform, work),
-       env={"MACOSX_DEPLOYMENT_TARGET": "11.0"})  # fmt: skip
+       "--only-binary", ":all:", "--link-mode", "copy", "--no-deps", "-r", "-", wheel,
+       text=(PINNED / "dependencies.txt").read_text(), env={"MACOSX_DEPLOYMENT_TARGET": "11.0"})  # fmt: skip
     for part in [path for pattern in _UNUSED_PACKAGES for path in folder.glob(pattern)]:
         shutil.rmtree(part)
     unused = [path for pattern in (*_UNUSED_OF_PACKAGES, "RECORD", "direct_url.json", "uv_*.json")
               for path in folder.rglob(pattern)]  # fmt: skip
     for path in unused:
         shutil.rmtree(path) if path.is_dir() else path.unlink(missing_ok=True)
-    for part in folder.iterdir():
-        if part.suffix != ".dist-info":
-            _compile(part, keeps_sources=part.name == "klamm")  # for its tracebacks
+    others = [part for part in folder.iterdir() if part.suffix != ".dist-info" and part.name != "klamm"]
+    _compile(python, others, keeps_sources=False)
+    _compile(python, [folder / "klamm"], keeps_sources=True)  # for its tracebacks
     return list(_installed(folder))
 
 
-def _installed(folder: Path) -> Iterator[_Package]:
+def _compile(python: Path, paths: list[Path], *, keeps_sources: bool) -> None:
+    """Compile files of one directory. Unpacking changes file times, so the bytecode is marked unchecked (PEP 552)."""
+    options = ["-q", "-f", "--invalidation-mode", "unchecked-hash", *["-b"] * (not keeps_sources)]
+    run(python, "-m", "compileall", *options, *(path.name for path in paths), cwd=paths[0].parent)
+    for path in [] if keeps_sources else paths:
+        for source in [path] if path.suffix == ".py" else list(path.rglob("*.py")):
+            source.unlink()
+
+
+def _installed(folder: Path) -> Iterator[Package]:
     for info in sorted(folder.glob("*.dist-info")):
         (metadata,) = (each.metadata for each in distributions(name=info.name.split("-")[0], path=[str(folder)]))
         classes = [each.rpartition(" :: ")[2] for each in metadata.get_all("Classifier", []) if each[:7] == "License"]
         licence = ", ".join(metadata.get_all("License-Expression", classes)) or metadata["License"].splitlines()[0]
         names = ("licen[cs]e*", "copying*", "notice*", "authors*")
         texts = [path for path in info.rglob("*") if any(fnmatch.fnmatch(path.name.lower(), name) for name in names)]
-        yield _Package(metadata["Name"], metadata["Version"], licence, texts, info)
+        yield Package(metadata["Name"], metadata["Version"], licence, texts, info)
 
 
-def _compile(path: Path, *, keeps_sources: bool) -> None:
-    """Unpacking changes the times of files, so the bytecode says that it needs no check (PEP 552)."""
-    options = [
-        "-q",
-        "-f",
-        "--invalidation-mode",
-        "unchecked-hash",
-        "-s",
-        str(path.parent),
-        *["-b"] * (not keeps_sources),
-    ]
-    run(*python(_PLATFORMS[here()], VERSION).command, "-m", "compileall", *options, path)
-    for source in () if keeps_sources else [path] if path.suffix == ".py" else list(path.rglob("*.py")):
-        source.unlink()
-
-
-def _add_texts(platform: Platform, contents: list[_Package], root: Path) -> None:
+def _add_texts(platform: Platform, contents: list[Package], root: Path) -> None:
     shutil.copy(_FILES / ("klamm.cmd" if platform.system == WINDOWS else "klamm"), root)
     lines = [(_FILES / "README.txt").read_text()]
     for package in sorted(contents, key=lambda package: package.name.lower()):
@@ -222,37 +244,41 @@ def _add_texts(platform: Platform, contents: list[_Package], root: Path) -> None
                 root
                 / "licenses"
                 / package.name
-                / str(path.relative_to(package.folder)).removeprefix("info/").removeprefix("licenses/")
+                / path.relative_to(package.folder).as_posix().removeprefix("info/").removeprefix("licenses/")
             )
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, target)
         lines.append(f"  {package.name} {package.version}: {package.licence}")
-    (root / "README.txt").write_text("\n".join(lines) + "\n")
+    (root / "README.txt").write_text("\n".join(lines) + "\n", "utf-8")
 
 
-def _zip(root: Path, folder: Path) -> Path:
+def _zip(root: Path, folder: Path, level: int) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     target, programs = folder / f"{root.name}.zip", (root / "klamm", root / "python/bin/python3")
     with zipfile.ZipFile(target, "w") as archive:
         for path in sorted(path for path in root.rglob("*") if path.is_file()):
             entry = zipfile.ZipInfo(path.relative_to(root.parent).as_posix(), _DATE)
             entry.external_attr = (0o100755 if path in programs else 0o100644) << 16
-            archive.writestr(entry, path.read_bytes(), zipfile.ZIP_DEFLATED, 9)
+            archive.writestr(entry, path.read_bytes(), zipfile.ZIP_DEFLATED, level)
         lines = [f"{entry.file_size} {entry.CRC:08x} {entry.filename}\n" for entry in archive.infolist()]
-    target.with_name(f"{target.name}.files").write_text("".join(lines))
+    target.with_name(f"{target.name}.files").write_bytes("".join(lines).encode())
     return target
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--into", type=Path, default=ROOT / "dist", metavar="FOLDER")
+    parser.add_argument("--into", type=Path, default=ROOT / "dist", metavar="FOLDER", help="default: dist/")
+    parser.add_argument("--here", action="store_true", help="build only this machine's archive, with its own tools")
+    parser.add_argument("--wheels", type=Path, metavar="FOLDER", help="use the wheels that `make wheels` has built")
     parser.add_argument("platforms", nargs="*", metavar="PLATFORM", help=f"{', '.join(TARGETS)} (default: all)")
     args = parser.parse_args()
     for name in set(args.platforms) - TARGETS.keys():
         parser.error(f"unknown platform {name}; the platforms are {', '.join(TARGETS)}")
-    for name in args.platforms or TARGETS:
+    if args.here and (args.platforms or args.wheels):
+        parser.error("--here cannot be combined with a platform or --wheels")
+    for name in ["this machine"] if args.here else args.platforms or TARGETS:
         try:
-            archive = build(name, args.into)
+            archive = build_here(args.into) if args.here else build(name, args.into, args.wheels)
         except Failed as error:
             sys.exit(f"{name}: {error}")
         print(f"built {archive.name}, {archive.stat().st_size / 1e6:.1f} MB", flush=True)

@@ -2,7 +2,7 @@
 # Builds CPython with musl into the folder $1, from Debian's sources: neither Debian nor conda-forge has such a Python.
 set -euo pipefail
 prefix=$1
-"$(dirname "$0")/../../../.ci/need" musl-gcc:musl-tools make xz:xz-utils perl
+"$(dirname "$0")/../../.ci/need" musl-gcc:musl-tools make xz:xz-utils perl
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"

@@ -1,8 +1,7 @@
-"""The platforms that klamm supports, and a Python for each of them where this machine can run one."""
+"""Provides a Python for each supported platform, where this machine can run one."""
 
 from __future__ import annotations
 
-import platform as machine
 import shutil
 import sys
 import sysconfig
@@ -12,35 +11,10 @@ from typing import Final, NamedTuple
 
 from compat.features.systems import wine
 from compat.harness.kafka_jars import ROOT, MissingTool, cache_dir, cache_lock
+from tools.release.platforms import ARM, GLIBC, MUSL, WINDOWS, X86, Platform, this_platform
 from tools.release.programs import Failed, run
 
 VERSIONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
-
-
-class Platform(NamedTuple):
-    system: str
-    processor: str
-    tag: str
-    """That of its native wheel."""
-    uv_name: str
-    zig_name: str
-
-    def __str__(self) -> str:
-        return f"{self.system}, {self.processor}"
-
-
-GLIBC, MUSL, MACOS, WINDOWS = "Linux with glibc", "Linux with musl", "macOS", "Windows"
-X86, ARM = "x86-64", "arm64"
-PLATFORMS: Final = (
-    Platform(GLIBC, X86, "manylinux_2_17_x86_64", "x86_64-manylinux_2_28", "x86_64-linux-gnu"),
-    Platform(GLIBC, ARM, "manylinux_2_17_aarch64", "aarch64-manylinux_2_28", "aarch64-linux-gnu"),
-    Platform(MUSL, X86, "musllinux_1_2_x86_64", "x86_64-unknown-linux-musl", "x86_64-linux-musl"),
-    Platform(MUSL, ARM, "musllinux_1_2_aarch64", "aarch64-unknown-linux-musl", "aarch64-linux-musl"),
-    Platform(MACOS, X86, "macosx_11_0_x86_64", "x86_64-apple-darwin", "x86_64-macos.11.0"),
-    Platform(MACOS, ARM, "macosx_11_0_arm64", "aarch64-apple-darwin", "aarch64-macos.11.0"),
-    Platform(WINDOWS, X86, "win_amd64", "x86_64-pc-windows-msvc", "x86_64-windows-gnu"),
-    Platform(WINDOWS, ARM, "win_arm64", "aarch64-pc-windows-msvc", "aarch64-windows-gnu"),
-)
 
 
 class Python(NamedTuple):
@@ -51,12 +25,6 @@ class Python(NamedTuple):
 
 class NoPython(Exception):
     """This machine cannot get or run that Python. The message says why."""
-
-
-def this_platform() -> tuple[str, str]:
-    is_glibc = machine.libc_ver()[0] == "glibc"
-    system = MACOS if sys.platform == "darwin" else GLIBC if is_glibc else MUSL
-    return system, {"x86_64": X86, "aarch64": ARM, "arm64": ARM}.get(machine.machine(), "")
 
 
 def python(platform: Platform, version: str | None = None) -> Python:

@@ -18,10 +18,39 @@
 
   <build>
     <plugins>
+      <!-- The jars are packed from a copy next to the licence. An earlier build's copy must not stay. -->
+      <plugin>
+        <artifactId>maven-clean-plugin</artifactId>
+        <version>3.4.0</version>
+        <executions>
+          <execution>
+            <phase>initialize</phase>
+            <goals><goal>clean</goal></goals>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-resources-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>archives</id>
+            <phase>process-resources</phase>
+            <goals><goal>copy-resources</goal></goals>
+            <configuration>
+              <outputDirectory>${project.build.outputDirectory}</outputDirectory>
+              <resources>
+                <resource>
+                  <directory>${klamm.archives}</directory>
+                  <includes><include>klamm-${project.version}-*.zip*</include></includes>
+                </resource>
+              </resources>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
         <configuration>
-          <classesDirectory>${klamm.archives}</classesDirectory>
           <forceCreation>true</forceCreation>
           <archive>
             <compress>false</compress>
@@ -33,7 +62,12 @@
             <goals><goal>jar</goal></goals>
             <configuration>
               <classifier>linux-x86_64</classifier>
-              <includes><include>klamm-${project.version}-linux-x86_64.zip*</include></includes>
+              <includes><include>*-linux-x86_64.zip*</include><include>META-INF/LICENSE</include></includes>
+              <archive>
+                <manifestEntries>
+                  <Automatic-Module-Name>dev.klamm.archive.linux.x86_64</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
             </configuration>
           </execution>
           <execution>
@@ -41,7 +75,25 @@
             <goals><goal>jar</goal></goals>
             <configuration>
               <classifier>linux-arm64</classifier>
-              <includes><include>klamm-${project.version}-linux-arm64.zip*</include></includes>
+              <includes><include>*-linux-arm64.zip*</include><include>META-INF/LICENSE</include></includes>
+              <archive>
+                <manifestEntries>
+                  <Automatic-Module-Name>dev.klamm.archive.linux.arm64</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
+            </configuration>
+          </execution>
+          <execution>
+            <id>macos-x86_64</id>
+            <goals><goal>jar</goal></goals>
+            <configuration>
+              <classifier>macos-x86_64</classifier>
+              <includes><include>*-macos-x86_64.zip*</include><include>META-INF/LICENSE</include></includes>
+              <archive>
+                <manifestEntries>
+                  <Automatic-Module-Name>dev.klamm.archive.macos.x86_64</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
             </configuration>
           </execution>
           <execution>
@@ -49,7 +101,12 @@
             <goals><goal>jar</goal></goals>
             <configuration>
               <classifier>macos-arm64</classifier>
-              <includes><include>klamm-${project.version}-macos-arm64.zip*</include></includes>
+              <includes><include>*-macos-arm64.zip*</include><include>META-INF/LICENSE</include></includes>
+              <archive>
+                <manifestEntries>
+                  <Automatic-Module-Name>dev.klamm.archive.macos.arm64</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
             </configuration>
           </execution>
           <execution>
@@ -57,7 +114,12 @@
             <goals><goal>jar</goal></goals>
             <configuration>
               <classifier>windows-x86_64</classifier>
-              <includes><include>klamm-${project.version}-windows-x86_64.zip*</include></includes>
+              <includes><include>*-windows-x86_64.zip*</include><include>META-INF/LICENSE</include></includes>
+              <archive>
+                <manifestEntries>
+                  <Automatic-Module-Name>dev.klamm.archive.windows.x86_64</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
             </configuration>
           </execution>
         </executions>
@@ -84,6 +146,8 @@
                         <file>${klamm.archives}/klamm-${project.version}-linux-x86_64.zip.files</file>
                         <file>${klamm.archives}/klamm-${project.version}-linux-arm64.zip</file>
                         <file>${klamm.archives}/klamm-${project.version}-linux-arm64.zip.files</file>
+                        <file>${klamm.archives}/klamm-${project.version}-macos-x86_64.zip</file>
+                        <file>${klamm.archives}/klamm-${project.version}-macos-x86_64.zip.files</file>
                         <file>${klamm.archives}/klamm-${project.version}-macos-arm64.zip</file>
                         <file>${klamm.archives}/klamm-${project.version}-macos-arm64.zip.files</file>
                         <file>${klamm.archives}/klamm-${project.version}-windows-x86_64.zip</file>

@@ -10,6 +10,10 @@
   <name>klamm</name>
   <description>Starts and controls a Kafka-compatible cluster, also as an extension of JUnit</description>
 
+  <properties>
+    <klamm.module>dev.klamm</klamm.module>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
@@ -78,6 +82,19 @@
           <artifactId>klamm-archive</artifactId>
           <version>${project.version}</version>
           <classifier>linux-arm64</classifier>
+          <scope>runtime</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>macos-x86_64</id>
+      <activation><os><family>mac</family><arch>x86_64</arch></os></activation>
+      <dependencies>
+        <dependency>
+          <groupId>dev.klamm</groupId>
+          <artifactId>klamm-archive</artifactId>
+          <version>${project.version}</version>
+          <classifier>macos-x86_64</classifier>
           <scope>runtime</scope>
         </dependency>
       </dependencies>

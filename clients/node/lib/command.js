@@ -1,21 +1,23 @@
-// Finds klamm: the program of KLAMM_EXECUTABLE, the archive of this platform's package, or the program on PATH.
+// Finds klamm: the program of KLAMM_EXECUTABLE, this platform's archive, or the program on PATH.
 "use strict";
 
 const fs = require("node:fs");
 const path = require("node:path");
 const { version } = require("../package.json");
-const { unpacked } = require("./archive.js");
+const { cacheFolder, markAsUsed, unpacked } = require("./archive.js");
 
 /** The platforms of the archives, with the fields by which npm selects their packages. */
 const PLATFORMS = {
   "linux-x86_64": { os: ["linux"], cpu: ["x64"], libc: ["glibc"] },
   "linux-arm64": { os: ["linux"], cpu: ["arm64"], libc: ["glibc"] },
+  "macos-x86_64": { os: ["darwin"], cpu: ["x64"] },
   "macos-arm64": { os: ["darwin"], cpu: ["arm64"] },
   "windows-x86_64": { os: ["win32"], cpu: ["x64"] },
 };
 const IS_WINDOWS = process.platform === "win32";
 
-let ofArchive;
+/** The top directory of the unpacked archive. */
+let top;
 
 /** Returns the program and its first arguments. */
 function command() {
@@ -26,12 +28,13 @@ function command() {
     return [program];
   }
   const platform = thisPlatform();
-  if (platform && (ofArchive ??= fromPackage(platform))) return ofArchive;
+  const python = platform && pythonOfArchive(platform);
+  if (python) return [python, "-m", "klamm"];
   const program = onPath("klamm");
   if (program) return [program];
   const install = platform
-    ? `install the package klamm-${platform}@${version}, an optional dependency of klamm`
-    : "this platform has no archive, so install the Python package klamm";
+    ? `install the package klamm-${platform}@${version}, or run tools/install.py of a checkout of klamm`
+    : `there is no archive for ${process.platform}-${process.arch}${hasMusl() ? " with musl" : ""}, so install klamm with pip`;
   throw new Error(`found no klamm to start: ${install}, or put the program klamm on PATH or into KLAMM_EXECUTABLE`);
 }
 
@@ -45,22 +48,35 @@ function prepare() {
 }
 
 function thisPlatform() {
-  // Some package managers ignore the field libc.
-  if (isFile("/proc/self/maps") && fs.readFileSync("/proc/self/maps", "latin1").includes("/ld-musl-")) return undefined;
+  if (hasMusl()) return undefined; // some package managers ignore the field libc
   const fits = ({ os, cpu }) => os.includes(process.platform) && cpu.includes(process.arch);
   return Object.keys(PLATFORMS).find((name) => fits(PLATFORMS[name]));
 }
 
-function fromPackage(platform) {
-  let folder;
+function hasMusl() {
+  return isFile("/proc/self/maps") && fs.readFileSync("/proc/self/maps", "latin1").includes("/ld-musl-");
+}
+
+function pythonOfArchive(platform) {
+  const python = () => path.join(top, "python", IS_WINDOWS ? "python.exe" : "bin/python3");
+  if (top) markAsUsed(top);
+  if (top && isFile(python())) return python();
+  const archive = archiveOf(platform);
+  top = archive && unpacked(archive);
+  return top && python();
+}
+
+/** Returns the archive in the platform's package, or else the one that tools/install.py has put into the cache. */
+function archiveOf(platform) {
+  const name = `klamm-${version}-${platform}.zip`;
+  let archive;
   try {
-    folder = path.dirname(require.resolve(`klamm-${platform}/package.json`));
+    archive = path.join(path.dirname(require.resolve(`klamm-${platform}/package.json`)), name);
   } catch {
-    return undefined;
+    return [path.join(cacheFolder(), "installed", name)].find(isFile);
   }
-  const archive = path.join(folder, `klamm-${version}-${platform}.zip`);
   if (!isFile(archive)) throw new Error(`${archive} is missing: install klamm-${platform}@${version}`);
-  return [path.join(unpacked(archive), "python", IS_WINDOWS ? "python.exe" : "bin/python3"), "-m", "klamm"];
+  return archive;
 }
 
 function onPath(name) {

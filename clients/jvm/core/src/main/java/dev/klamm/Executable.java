@@ -34,11 +34,13 @@ final class Executable {
         URL zip = Executable.class.getResource("/" + name + ".zip");
         URL list = Executable.class.getResource("/" + name + ".zip.files");
         if (zip != null && list != null) {
-            if (unpacked == null) {
-                Path temporary = Path.of(System.getProperty("java.io.tmpdir"));
-                unpacked = new Archive(zip, list).unpack(cache(environment), temporary).resolve(name);
+            String python = name + (IS_WINDOWS ? "/python/python.exe" : "/python/bin/python3");
+            if (unpacked != null) {
+                Archive.markAsUsed(unpacked);
             }
-            String python = IS_WINDOWS ? "python/python.exe" : "python/bin/python3";
+            if (unpacked == null || !Files.exists(unpacked.resolve(python))) {
+                unpacked = new Archive(zip, list).unpack(cache(environment), System.getProperty("java.io.tmpdir"));
+            }
             return List.of(unpacked.resolve(python).toString(), "-m", "klamm");
         }
         return List.of(onPath(environment));
@@ -54,20 +56,19 @@ final class Executable {
                 }
             }
         }
-        boolean hasArchive = platform().matches("linux-(x86_64|arm64)|macos-arm64|windows-x86_64");
+        boolean hasArchive = platform().matches("(linux|macos)-(x86_64|arm64)|windows-x86_64");
         throw new KlammException("klamm was not found: " + (hasArchive
                 ? "add the test dependency dev.klamm:klamm-archive:" + version() + ":" + platform()
-                        + " from a build with the archives, or "
+                        + ", which tools/install.py builds in a checkout of klamm, or "
                 : "there is no archive for " + platform() + ", so ")
                 + "install klamm with pip, and put it on PATH or name it in KLAMM_EXECUTABLE");
     }
 
     /** HOME comes first, as in the package for Node, which shares the cache. */
-    private static Path cache(Map<String, String> environment) {
+    private static String cache(Map<String, String> environment) {
         String named = environment.getOrDefault("KLAMM_CACHE", "");
         String home = IS_WINDOWS ? "" : environment.getOrDefault("HOME", "");
-        return named.isEmpty()
-                ? Path.of(home.isEmpty() ? System.getProperty("user.home") : home, ".cache", "klamm") : Path.of(named);
+        return named.isEmpty() ? (home.isEmpty() ? System.getProperty("user.home") : home) + "/.cache/klamm" : named;
     }
 
     static String version() {

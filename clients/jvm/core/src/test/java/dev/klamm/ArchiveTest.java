@@ -8,8 +8,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.FileTime;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.time.Duration;
+import java.time.Instant;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.TreeSet;
 import java.util.concurrent.Callable;
@@ -29,6 +34,7 @@ class ArchiveTest {
 
     @TempDir
     Path folder;
+    private final Map<Path, Integer> ages = new HashMap<>();
 
     private Archive archive(Map<String, String> files) throws IOException {
         StringBuilder list = new StringBuilder();
@@ -41,6 +47,24 @@ class ArchiveTest {
         }
         Files.writeString(folder.resolve("list"), list);
         return new Archive(folder.resolve("zip").toUri().toURL(), folder.resolve("list").toUri().toURL());
+    }
+
+    private Path unpack(Archive archive, Path cache) {
+        return archive.unpack(cache.toString(), folder.toString());
+    }
+
+    /** Unpacks an archive that differs from others in {@code name}, and that was last used some days ago. */
+    private Path used(String name, int daysAgo) throws IOException {
+        Path root = unpack(archive(Map.of("k/python/bin/python3", "python", "k/lib/" + name, "text")), folder);
+        ages.put(root, daysAgo);
+        return root;
+    }
+
+    private void letTimePass() throws IOException {
+        for (var age : ages.entrySet()) {
+            Instant then = Instant.now().minus(Duration.ofDays(age.getValue()));
+            Files.setLastModifiedTime(Archive.listOf(age.getKey()), FileTime.from(then));
+        }
     }
 
     private static void assertComplete(Path root) throws IOException {
@@ -56,13 +80,13 @@ class ArchiveTest {
 
     @Test
     void theListNamesTheFolder() throws IOException {
-        assertEquals(folder.resolve("archives/135a25d99fb0327c"), archive(Map.of("k/a", "b")).unpack(folder, folder));
+        assertEquals(folder.resolve("archives/135a25d99fb0327c"), unpack(archive(Map.of("k/a", "b")), folder));
     }
 
     @Test
     void tenUnpackAtOnce() throws Exception {
         Archive archive = archive(FILES);
-        Callable<Path> unpack = () -> archive.unpack(folder.resolve("cache"), folder);
+        Callable<Path> unpack = () -> unpack(archive, folder.resolve("cache"));
         var threads = Executors.newFixedThreadPool(10);
         for (var root : threads.invokeAll(Collections.nCopies(10, unpack))) {
             assertTrue(root.get().startsWith(folder.resolve("cache")));
@@ -73,19 +97,19 @@ class ArchiveTest {
 
     @Test
     void aDamagedCacheIsRepaired() throws IOException {
-        Path root = archive(FILES).unpack(folder, folder);
+        Path root = unpack(archive(FILES), folder);
         Files.delete(root.resolve("k/empty"));
         Files.writeString(root.resolve("k/a name.txt"), "te");
         root.resolve("k/klamm").toFile().setExecutable(false, false);
-        assertComplete(archive(FILES).unpack(folder, folder));
+        assertComplete(unpack(archive(FILES), folder));
     }
 
     @Test
     void aCompleteCacheNeedsNoZip() throws IOException {
         Archive archive = archive(FILES);
-        Path root = archive.unpack(folder, folder);
+        Path root = unpack(archive, folder);
         Files.delete(folder.resolve("zip"));
-        assertEquals(root, archive.unpack(folder, folder));
+        assertEquals(root, unpack(archive, folder));
     }
 
     @Test
@@ -93,17 +117,69 @@ class ArchiveTest {
         Archive archive = archive(FILES);
         Path cache = Files.createFile(folder.resolve("no directory"));
         Path own = folder.resolve("klamm-" + System.getProperty("user.name"));
-        assertComplete(archive.unpack(cache, folder));
-        assertTrue(archive.unpack(cache, folder).startsWith(own));
+        assertComplete(unpack(archive, cache));
+        assertTrue(unpack(archive, cache).startsWith(own));
 
         Files.setPosixFilePermissions(own, PosixFilePermissions.fromString("rwxrwxrwx"));
-        String message = assertThrows(KlammException.class, () -> archive.unpack(cache, folder)).getMessage();
+        String message = assertThrows(KlammException.class, () -> unpack(archive, cache)).getMessage();
         assertTrue(message.contains("not a private directory") && message.contains("set KLAMM_CACHE"), message);
     }
 
     @Test
     void nothingIsWrittenOutside() throws IOException {
-        assertThrows(KlammException.class, () -> archive(Map.of("../../outside", "x")).unpack(folder, folder));
+        assertThrows(KlammException.class, () -> unpack(archive(Map.of("../../outside", "x")), folder));
         assertFalse(Files.exists(folder.resolve("outside")));
+    }
+
+    @Test
+    void aPathThatTheJvmCannotEncodeIsAvoidedOrExplained() throws IOException {
+        Archive archive = archive(FILES);
+        String unmappable = folder + "/j\ud800rgen";
+        assertComplete(archive.unpack(unmappable, folder.toString()));
+        String message = assertThrows(KlammException.class, () -> archive.unpack(unmappable, unmappable)).getMessage();
+        assertTrue(message.contains("LC_ALL=C.UTF-8") && message.contains("set KLAMM_CACHE"), message);
+    }
+
+    @Test
+    void onlyArchivesThatWereNotUsedForAWeekAreRemoved() throws IOException {
+        Path old = used("old", 8);
+        Path recent = used("recent", 6);
+        Path usedAgain = used("again", 8);
+        letTimePass();
+        used("again", 0);
+        unpack(archive(FILES), folder);
+        assertFalse(Files.exists(old) || Files.exists(Archive.listOf(old)));
+        assertTrue(Files.exists(recent.resolve("k/lib/recent")) && Files.exists(Archive.listOf(usedAgain)));
+        assertTrue(Files.exists(usedAgain.resolve("k/lib/again")));
+    }
+
+    @Test
+    void whatKlammHasNotMadeStays() throws IOException {
+        Path added = Files.writeString(used("added", 8).resolve("k/lib/notes.txt"), "mine");
+        Path edited = used("edited", 8);
+        Files.writeString(Archive.listOf(edited), "4 00000000 k/lib/edited\n");
+        Path linked = used("linked", 8).resolve("k/lib");
+        Files.createSymbolicLink(linked, Files.move(linked, folder.resolve("elsewhere")));
+        letTimePass();
+        unpack(archive(FILES), folder);
+        assertFalse(Files.exists(added.resolveSibling("added")));
+        assertTrue(Files.exists(added) && Files.exists(edited.resolve("k/lib/edited")));
+        assertTrue(Files.exists(folder.resolve("elsewhere/linked")));
+    }
+
+    @Test
+    void anArchiveStaysWhileItsPythonRuns() throws Exception {
+        Path python = used("running", 8).resolve("k/python/bin/python3");
+        Files.copy(Path.of("/bin/sh"), python, StandardCopyOption.REPLACE_EXISTING);
+        letTimePass();
+        Process process = new ProcessBuilder(python.toString()).start();
+        try {
+            unpack(archive(FILES), folder);
+            assertTrue(Files.exists(python));
+        } finally {
+            process.destroyForcibly().waitFor();
+        }
+        unpack(archive(FILES), folder);
+        assertFalse(Files.exists(python));
     }
 }
