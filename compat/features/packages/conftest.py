@@ -9,7 +9,7 @@ import pytest
 
 from klamm import __version__
 from tools.release import archives
-from tools.release.pythons import this_platform
+from tools.release.platforms import this_target
 
 _NEEDED = ("sh", "bash", "env", "dirname", "readlink", "uname", "which", "ls", "expr", "tr", "sed", "java", "mvn",
            "node", "npm", "npx", "go")  # fmt: skip
@@ -24,9 +24,8 @@ def archive_for(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def archive(archive_for):
-    """That of this machine."""
-    targets = archives.TARGETS.items()
-    return archive_for(next(name for name, (one, _) in targets if (one.system, one.processor) == this_platform()))
+    """This machine's archive."""
+    return archive_for(this_target())
 
 
 @pytest.fixture(scope="session")

@@ -111,14 +111,15 @@ def test_its_list_and_its_licences(archive_for, name):
     assert not [package for package, licence in named if re.search(r"\bGPL", licence)]
 
 
-def test_the_programs_for_macos_find_their_libraries(archive_for, tmp_path):
+@pytest.mark.parametrize("processor", ["arm64", "x86_64"])
+def test_the_programs_for_macos_find_their_libraries(archive_for, tmp_path, processor):
     run(ROOT / ".ci/need", "llvm-objdump:llvm")
-    root = unpacked(archive_for("macos-arm64"), tmp_path)
+    root = unpacked(archive_for(f"macos-{processor}"), tmp_path)
     programs = [root / "python/bin/python3", *root.rglob("*.so"), *root.rglob("*.dylib")]
     assert len(programs) > 50
     for program in programs:
-        headers = run("llvm-objdump", "--macho", "--arch=arm64", "--private-headers", program)
-        assert "LC_CODE_SIGNATURE" in headers, program
+        headers = run("llvm-objdump", "--macho", f"--arch={processor}", "--private-headers", program)
+        assert "LC_CODE_SIGNATURE" in headers or processor == "x86_64", program
         folders = [
             Path(path.replace("@loader_path", str(program.parent)))
             for path in re.findall(r" path (.+) \(offset", headers)

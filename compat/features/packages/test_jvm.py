@@ -27,7 +27,8 @@ def test_the_version_is_that_of_klamm():
     poms = list((ROOT / "clients/jvm").glob("**/pom.xml"))
     found = [re.search(r"klamm-parent</artifactId>\s*<version>(.*?)<", pom.read_text())[1] for pom in poms]
     assert set(found) == {__version__}
-    named = re.findall(r"(?:<version>|dev\.klamm:[\w-]+:)([\d.]+)", (ROOT / "docs/guides/java.md").read_text())
+    own = r"(?:klamm[\w-]*</artifactId>\s*<version>|dev\.klamm:[\w-]+:)([\d.]+)"
+    named = re.findall(own, (ROOT / "docs/guides/java.md").read_text())
     assert set(named) == {__version__}
 
 
@@ -89,7 +90,7 @@ class Programs:
         )
 
     def files(self):
-        return {path: path.stat().st_size for path in self.cache.rglob("*") if path.is_file()}
+        return {path: path.stat().st_size for path in self.cache.glob("archives/*/**/*") if path.is_file()}
 
     def protect(self):
         """Makes the cache read-only. Returns the options of `start` for a user to whom that applies."""

@@ -48,7 +48,7 @@ def first_record_ms(project, *prefix):
 
 
 def sizes(cache):
-    files = [path for path in cache.rglob("*") if path.is_file()]
+    files = [path for path in cache.glob("archives/*/**/*") if path.is_file()]
     return {"/".join(path.relative_to(cache).parts[2:]): path.stat().st_size for path in files}
 
 
@@ -89,7 +89,7 @@ class TestProject:
         first_record_ms(project)
         first_record_ms(project, *read_only)
         assert not list(tmp_path.glob("klamm-*/archives"))
-        files = sorted(path for path in cache.rglob("*") if path.is_file())
+        files = sorted(path for path in cache.glob("archives/*/**/*") if path.is_file())
         for path in files[::2]:
             path.unlink()
         os.truncate(max(files[1::2], key=os.path.getsize), 1000)
