@@ -108,6 +108,7 @@ def test_beside_older_test_runners(home):
     script = f"""npm init -y; npm install --save-dev jest@28.1.3 vitest@1.6.1
         python3 ../klamm/tools/install.py node
         echo 'const {{ start }} = require("klamm"); {test}' >a.test.js
-        echo 'import {{ start }} from "klamm"; import "klamm/vitest"; import {{ test }} from "vitest"; {test}' >b.test.mjs
+        echo 'import {{ start }} from "klamm"; import "klamm/vitest";' >b.test.mjs
+        echo 'import {{ test }} from "vitest"; {test}' >>b.test.mjs
         npx jest --env klamm/jest a.test.js; npx vitest run b.test.mjs"""
     assert re.search(r"1 passed", shell(home, "older", script))
