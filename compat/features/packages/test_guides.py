@@ -73,7 +73,7 @@ def home():
 def test_the_first_test_is_green(home, guide, green):
     commands, script = script_of(guide)
     size, start = megabytes(home), time.monotonic()
-    output = shell(home, guide, script)
+    output = shell(home, f"{guide}-shop", script)
     seconds = time.monotonic() - start
     print(f"\n{guide}: {len(commands)} commands, {seconds:.0f} s, {megabytes(home) - size} MB", *commands, sep="\n  ")
     assert re.search(green, output), output
