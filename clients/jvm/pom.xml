@@ -26,6 +26,7 @@
     <module>core</module>
     <module>spring</module>
     <module>quarkus</module>
+    <module>quarkus-deployment</module>
   </modules>
 
   <properties>

@@ -6,7 +6,7 @@
   <dependencyManagement>
     <dependencies>
       <dependency>
-        <groupId>io.quarkus.platform</groupId><artifactId>quarkus-bom</artifactId><version>3.33.2</version>
+        <groupId>io.quarkus</groupId><artifactId>quarkus-bom</artifactId><version>3.33.2</version>
         <type>pom</type><scope>import</scope>
       </dependency>
     </dependencies>
@@ -21,6 +21,9 @@
     <dependency>
       <groupId>io.quarkus</groupId><artifactId>quarkus-junit</artifactId><scope>test</scope>
     </dependency>
+    <dependency>
+      <groupId>io.quarkus</groupId><artifactId>quarkus-test-kafka-companion</artifactId><scope>test</scope>
+    </dependency>
   </dependencies>
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
@@ -31,6 +34,15 @@
       <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
       <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version></plugin>
       <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.2</version></plugin>
+      <plugin><artifactId>maven-jar-plugin</artifactId><version>3.4.2</version></plugin>
+      <plugin>
+        <groupId>io.quarkus</groupId><artifactId>quarkus-maven-plugin</artifactId><version>3.33.2</version>
+        <executions><execution><goals><goal>build</goal></goals></execution></executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-failsafe-plugin</artifactId><version>3.5.2</version>
+        <executions><execution><goals><goal>integration-test</goal><goal>verify</goal></goals></execution></executions>
+      </plugin>
     </plugins>
   </build>
 </project>
