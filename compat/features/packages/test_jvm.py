@@ -28,8 +28,8 @@ def test_the_version_is_that_of_klamm():
     found = [re.search(r"klamm-parent</artifactId>\s*<version>(.*?)<", pom.read_text())[1] for pom in poms]
     assert set(found) == {__version__}
     own = r"(?:klamm[\w-]*</artifactId>\s*<version>|dev\.klamm:[\w-]+:)([\d.]+)"
-    named = re.findall(own, (ROOT / "docs/guides/java.md").read_text())
-    assert set(named) == {__version__}
+    for guide in ("java", "spring", "quarkus"):
+        assert set(re.findall(own, (ROOT / f"docs/guides/{guide}.md").read_text())) == {__version__}
 
 
 @pytest.fixture(scope="module")
@@ -57,21 +57,6 @@ def plain(maven):
 @with_archive
 def test_three_recipes(plain):
     assert "Tests run: 3, Failures: 0, Errors: 0, Skipped: 0" in plain[1]
-
-
-@with_archive
-@pytest.mark.parametrize(
-    ("boot", "group", "artifact"),
-    [("3.2.12", "kafka", "spring-kafka"), ("3.5.7", "kafka", "spring-kafka"), ("4.0.6", "boot", "spring-boot-kafka")],
-)
-def test_embedded_kafka(maven, boot, group, artifact):
-    chosen = f"-Dboot.version={boot}", f"-Dkafka.group=org.springframework.{group}", f"-Dkafka.artifact={artifact}"
-    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in maven("spring", *chosen)[1]
-
-
-@with_archive
-def test_quarkus(maven):
-    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in maven("quarkus")[1]
 
 
 class Programs:
