@@ -41,7 +41,8 @@ _PROJECT_FILES: Final = {"node": ("package.json", "npm init -y"), "go": ("go.mod
 
 def install_java(archive: Path | None) -> None:
     _show_and_run("mvn", "--batch-mode", "--quiet", "--file", str(ROOT / "clients/jvm"), "-Dmaven.test.skip", "install")
-    print(f"Installed dev.klamm:klamm:{__version__}, klamm-spring and klamm-quarkus in your local Maven repository.")
+    others = "klamm-spring, klamm-quarkus and klamm-quarkus-deployment"
+    print(f"Installed dev.klamm:klamm:{__version__}, {others} in your local Maven repository.")
 
 
 def install_node(archive: Path | None) -> None:

@@ -115,6 +115,12 @@
   </build>
 
   <profiles>
+    <!-- The directory's name has a hyphen, which a module name cannot have. -->
+    <profile>
+      <id>quarkus-deployment</id>
+      <activation><file><exists>${basedir}/src/main/resources/META-INF/quarkus-build-steps.list</exists></file></activation>
+      <properties><klamm.module>dev.klamm.quarkus.deployment</klamm.module></properties>
+    </profile>
     <!-- Maven Central also needs signatures, which tools/release/central.py adds after the jars have been tested. -->
     <profile>
       <id>release</id>
