@@ -9,7 +9,6 @@ Run it in your project's directory, for example: python3 ../klamm/tools/install.
 It downloads pinned packages from PyPI and conda-forge. It needs no root, and installs no system packages.
 """
 
-# ruff: noqa: E402
 from __future__ import annotations
 
 import sys
@@ -18,15 +17,18 @@ if sys.version_info < (3, 11):  # noqa: UP036
     sys.exit(f"klamm needs Python 3.11 or newer, but {sys.executable} is Python {sys.version.split()[0]}")
 
 import argparse
+import contextlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
 from pathlib import Path
 from typing import Final
 
-sys.path[0] = str(Path(__file__).resolve().parents[1])
+if __name__ == "__main__":
+    sys.path[0] = str(Path(__file__).resolve().parents[1])
 
 from klamm import __version__
 from tools.release import archives
@@ -55,6 +57,8 @@ def install_node(archive: Path | None) -> None:
     manager = package_manager(Path.cwd())
     add = {"npm": ("install", "--save-dev"), "pnpm": ("add", "--save-dev"), "yarn": ("add", "--dev")}[manager]
     _show_and_run(manager, *add, f"klamm@file:{_relative(_DIST / 'node' / tarball)}")
+    if (packaged := f"klamm-{this_target()}") in re.findall(r"[\w-]+", Path("package.json").read_text("utf-8")):
+        print(f"The package {packaged} takes precedence over the new archive. Remove it: {manager} remove {packaged}")
 
 
 def install_go(archive: Path | None) -> None:
@@ -63,32 +67,62 @@ def install_go(archive: Path | None) -> None:
     if not archive:
         return
     folder = _installed() / f"klamm-{__version__}"
-    listed, wanted = folder / "files", archives.list_of(archive).read_bytes()
-    if not listed.exists() or listed.read_bytes() != wanted:
-        with tempfile.TemporaryDirectory(dir=folder.parent) as work:
-            unpacked = archives.unpack(archive, Path(work))
-            (unpacked / listed.name).write_bytes(wanted)
-            if listed.exists():  # anything else with that name is not klamm's to delete
-                folder.rename(Path(work, "previous"))
-            unpacked.rename(folder)
+    unpack_program(archive, folder)
     line = f'$env:PATH = "{folder};$env:PATH"' if sys.platform == "win32" else f'export PATH="{folder}:$PATH"'
     print(f"Put the klamm program on PATH: {line}")
+
+
+def unpack_program(archive: Path, folder: Path) -> None:
+    """Make `folder` have the archive's files. It is on the user's PATH, so any other files in it stay."""
+    listed, wanted = folder / "files", archives.list_of(archive).read_text("utf-8")
+    if not listed.exists() and any(folder.glob("*")):
+        raise Failed(f"{folder} has files that klamm has not installed: move them away")
+    previous = listed.read_text("utf-8") if listed.exists() else ""
+    old, new = _names_in(previous), _names_in(wanted)
+    if previous == wanted and all((folder / name).exists() for name in new):
+        return
+    folder.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as work:
+        unpacked = archives.unpack(archive, Path(work))
+        listed.write_text(previous + wanted, "utf-8")  # so that the next run completes an interrupted one
+        for name in old - new:
+            (folder / name).unlink(missing_ok=True)
+            for parent in Path(name).parents[:-1]:  # Python would import an empty directory as a package
+                with contextlib.suppress(OSError):
+                    (folder / parent).rmdir()
+        for name in new:
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (unpacked / name).replace(folder / name)
+    listed.write_text(wanted, "utf-8")
+
+
+def _names_in(file_list: str) -> set[str]:
+    """Return the paths in an archive's file list, without their top directory."""
+    return {
+        name for name in re.findall(r"^\d+ \w+ [^/\n]+/([^/\n].*)$", file_list, re.M) if ".." not in name.split("/")
+    }
 
 
 def package_manager(project: Path) -> str:
     """Return the package manager that the project, or the workspace around it, names or has a lock file of."""
     for folder in (project, *project.parents):
-        if (manifest := folder / "package.json").is_file():
-            try:
-                named = str(json.loads(manifest.read_bytes()).get("packageManager")).partition("@")[0]
-            except (ValueError, AttributeError) as error:
-                raise Failed(f"{manifest} is not a JSON object: {error}") from None
-            if named in _LOCK_FILES.values():
-                return named
+        manifest = _manifest(folder)
+        if folder != project and "workspaces" not in manifest and not (folder / "pnpm-workspace.yaml").exists():
+            continue  # for example, a stray yarn.lock in the home
+        if (named := str(manifest.get("packageManager")).partition("@")[0]) in _LOCK_FILES.values():
+            return named
         for name, manager in _LOCK_FILES.items():
             if (folder / name).exists():
                 return manager
     return "npm"
+
+
+def _manifest(folder: Path) -> dict[str, object]:
+    file = folder / "package.json"
+    try:
+        return {**json.loads(file.read_bytes())} if file.is_file() else {}
+    except (ValueError, TypeError) as error:
+        raise Failed(f"{file} is not a JSON object: {error}") from None
 
 
 def _installed() -> Path:

@@ -82,6 +82,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
@@ -91,10 +94,10 @@ jobs:
           name: dist
           path: release
       - run: python -m tools.release.trial release ${{ matrix.platform }}
-      - name: Install from the checkout, as the Node guide says
+      - name: Install from the checkout, as the guides say
         run: |
-          mkdir ../shop && cd ../shop && npm init -y
-          python "$GITHUB_WORKSPACE/tools/install.py" node
+          mkdir ../shop && cd ../shop && npm init -y && go mod init shop
+          python "$GITHUB_WORKSPACE/tools/install.py" java node go
           node -e 'require("klamm").start().then((cluster) => cluster.stop())'
 
   publish:

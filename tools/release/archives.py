@@ -83,12 +83,9 @@ def build(name: str, folder: Path, wheels: Path | None = None) -> Path:
         work = Path(temporary).resolve()
         wheel = _built_wheel(platform, wheels) if wheels else wheel_for(platform, work)
         root = _assemble(name, wheel, _own_python(work), work)
-        if platform.system == GLIBC:  # a stripped macOS file would need a new signature
-            tool = "strip" if name == this_target() else "llvm-strip"
-            run(ROOT / ".ci/need", "strip:binutils" if tool == "strip" else "llvm-strip:llvm")
-            _strip(tool, root)
+        is_final = platform.system != GLIBC or _strip_if_possible(name, root)  # macOS files would need new signatures
         archive = _zip(root, folder, level=9)
-    if archive.stat().st_size > SIZE_MAX:
+    if is_final and archive.stat().st_size > SIZE_MAX:
         raise Failed(f"{archive.name} has {archive.stat().st_size:,} bytes, more than {SIZE_MAX:,}")
     return archive
 
@@ -172,6 +169,17 @@ def _assemble(name: str, wheel: Path, python: Path, work: Path) -> Path:
     contents += _add_klamm(platform, wheel, root / "packages", python)
     _add_texts(platform, contents, root)
     return root
+
+
+def _strip_if_possible(name: str, root: Path) -> bool:
+    tool, package = ("strip", "binutils") if name == this_target() else ("llvm-strip", "llvm")
+    try:
+        run(ROOT / ".ci/need", f"{tool}:{package}")
+    except Failed as error:
+        print(f"{name} keeps its debug symbols, so it is larger: {error}", flush=True)
+        return False
+    _strip(tool, root)
+    return True
 
 
 def _strip(tool: str, root: Path) -> None:

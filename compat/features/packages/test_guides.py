@@ -1,7 +1,7 @@
 """Follows the section "Installation" of the Java, Node and Go guides to the letter, in a fresh home and without root.
 
 The three guides share the home and a copy of the checkout, so the archive is built once. `-s` prints the commands, the
-seconds and the megabytes until the first green test; select one guide with `-k` to measure it with empty caches.
+seconds and the megabytes until the first green test; to measure one guide alone, add `-k 'green and java'`.
 """
 
 import os
@@ -10,11 +10,13 @@ import shutil
 import subprocess
 import tempfile
 import time
+import zipfile
 from pathlib import Path
 
 import pytest
 
 from compat.harness.kafka_jars import ROOT
+from klamm import __version__
 from tools.release.programs import run
 
 NOBODY = 65534
@@ -51,6 +53,17 @@ def megabytes(home):
     return int(shell(home, ".", "du -sm .").split()[0])
 
 
+def check_jars(repository):
+    """Check that each module is installed, with the licence and its own module name."""
+    poms = [pom.read_text() for pom in ROOT.glob("clients/jvm/*/pom.xml")]
+    modules = []
+    for artifact in (re.search(r"</parent>\s*<artifactId>(.*?)<", pom)[1] for pom in poms):
+        with zipfile.ZipFile(min((repository / artifact / __version__).glob("*.jar"))) as jar:
+            assert jar.read("META-INF/LICENSE") == (ROOT / "LICENSE").read_bytes()
+            modules += re.findall(r"Automatic-Module-Name: (\S+)", jar.read("META-INF/MANIFEST.MF").decode())
+    assert len(set(modules)) == len(poms) > 0
+
+
 @pytest.fixture(scope="module")
 def home():
     with tempfile.TemporaryDirectory() as name:
@@ -69,14 +82,18 @@ def home():
 @pytest.mark.parametrize(
     ("guide", "green"),
     [("node", r"pass 1\n"), ("go", r"\nok\s+shop"), ("java", r"Tests run: 1, Failures: 0, Errors: 0")],
+    ids=["node", "go", "java"],
 )
 def test_the_first_test_is_green(home, guide, green):
     commands, script = script_of(guide)
     size, start = megabytes(home), time.monotonic()
     output = shell(home, f"{guide}-shop", script)
     seconds = time.monotonic() - start
-    print(f"\n{guide}: {len(commands)} commands, {seconds:.0f} s, {megabytes(home) - size} MB", *commands, sep="\n  ")
+    print(f"\n{guide}: {len(commands)} commands, {seconds:.0f} s, {megabytes(home) - size} MB", end="")
+    print(f", load {os.getloadavg()[0]:.1f}", *commands, sep="\n  ")
     assert re.search(green, output), output
+    if guide == "java":
+        check_jars(home / ".m2/repository/dev/klamm")
 
 
 @pytest.mark.parametrize(

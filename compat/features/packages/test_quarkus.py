@@ -52,7 +52,9 @@ def test_test_resources_and_integration_tests_get_the_cluster(maven):
 def test_on_demand_the_cluster_has_the_configured_port(maven):
     with Cluster() as cluster:
         port = cluster.bootstrap_servers.rpartition(":")[2]
-    output = maven("verify", ON_DEMAND, "-Dtest=OrdersTest,ReceiptsTest", properties=f"quarkus.kafka.devservices.port={port}\n")
+    output = maven(
+        "verify", ON_DEMAND, "-Dtest=OrdersTest,ReceiptsTest", properties=f"quarkus.kafka.devservices.port={port}\n"
+    )
     assert passed(3) in output and passed(2) in output
     assert f"-Dkafka.bootstrap.servers=127.0.0.1:{port}" in output
 

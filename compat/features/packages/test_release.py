@@ -12,6 +12,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from klamm import __version__
+from tools import install
 from tools.release import central, pins
 from tools.release.platforms import TARGETS
 from tools.release.programs import PINNED, ROOT, Failed, run
@@ -49,6 +50,47 @@ def test_the_installer_names_what_is_missing(tmp_path, language, message):
     done = subprocess.run(command, cwd=tmp_path, env={"PATH": ""}, capture_output=True, text=True)
     assert done.returncode and message in done.stderr and "Traceback" not in done.stderr
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("files", "manager"),
+    [
+        ({"shop/yarn.lock": ""}, "yarn"),
+        ({"shop/package.json": '{"packageManager": "pnpm@10.0.0"}'}, "pnpm"),
+        ({"yarn.lock": "", "package.json": '{"workspaces": ["shop"]}'}, "yarn"),
+        ({"pnpm-lock.yaml": "", "pnpm-workspace.yaml": ""}, "pnpm"),
+        ({"yarn.lock": "", "package.json": "{}"}, "npm"),
+    ],
+)
+def test_only_the_project_or_its_workspace_selects_the_package_manager(tmp_path, files, manager):
+    (tmp_path / "shop").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    assert install.package_manager(tmp_path / "shop") == manager
+
+
+def test_updating_the_program_for_go_deletes_only_its_own_files(tmp_path):
+    folder = tmp_path / "installed"
+
+    def unpack(text, *names):
+        with zipfile.ZipFile(tmp_path / "k.zip", "w") as archive:
+            for name in names:
+                archive.writestr(f"k/{name}", text)
+        (tmp_path / "k.zip.files").write_text("".join(f"{len(text)} 0 k/{name}\n" for name in names))
+        install.unpack_program(tmp_path / "k.zip", folder)
+
+    folder.mkdir()
+    (folder / "klamm").write_text("mine")
+    with pytest.raises(Failed, match="files that klamm has not installed"):
+        unpack("old", "klamm")
+    (folder / "klamm").unlink()
+    unpack("old", "klamm", "lib/old", "gone/old")
+    (folder / "lib/notes").write_text("mine")
+    unpack("newer", "klamm", "new")
+    (folder / "new").unlink()
+    unpack("newer", "klamm", "new")
+    left = {path.relative_to(folder).as_posix() for path in folder.rglob("*")}
+    assert left == {"files", "klamm", "new", "lib", "lib/notes"} and (folder / "klamm").read_text() == "newer"
 
 
 @pytest.mark.needs("node")
