@@ -8,12 +8,22 @@ from __future__ import annotations
 import sys
 import tempfile
 from pathlib import Path
+from typing import Final
 
 import hatch_build
 from tools.release.platforms import MACOS, PLATFORMS, WINDOWS, Platform
 from tools.release.programs import ROOT, Failed, zig
 from tools.release.pythons import NoPython, Python, python
 from tools.release.wheel_build import pure_wheel, wheel_with
+
+_MEMCPY: Final = """
+void *memcpy(void *to, const void *from, __SIZE_TYPE__ size) {
+    for (__SIZE_TYPE__ index = 0; index < size; index++)
+        ((char *)to)[index] = ((const char *)from)[index];
+    return to;
+}
+"""
+"""The compiler calls memcpy for a copy of variable size. On Windows, the module cannot take it from the process."""
 
 
 def build_all(folder: Path) -> dict[Platform, Path]:
@@ -54,8 +64,12 @@ def _compile(platform: Platform, include: Path, work: Path) -> Path:
     if platform.system == MACOS:
         zig(*compiler, *hatch_build.SOURCES, "-s", "-shared", "-undefined", "dynamic_lookup", "-o", module)
         return module
-    objects = [work / f"{source.stem}.o" for source in hatch_build.SOURCES]
-    for source, compiled in zip(hatch_build.SOURCES, objects, strict=True):
+    sources = list(hatch_build.SOURCES)
+    if platform.system == WINDOWS:
+        sources.append(work / "memcpy.c")
+        sources[-1].write_text(_MEMCPY)
+    objects = [work / f"{source.stem}.o" for source in sources]
+    for source, compiled in zip(sources, objects, strict=True):
         zig(*compiler, source, "-c", "-o", compiled)
     if platform.system == WINDOWS:
         zig("lld-link", "-dll", "-noentry", *objects, include.parent / "libs/python3.lib", f"-out:{module}")
