@@ -22,9 +22,10 @@ pytestmark = [pytest.mark.soak, pytest.mark.needs("micromamba", "unzip"), pytest
 IMPORT_ALL = """
 import importlib, pkgutil, sys, klamm
 from klamm import native
-others = ("klamm.system.posix" if sys.platform == "win32" else "klamm.system.windows", "klamm.testing.plugin")
+others = ("klamm.system.posix" if sys.platform == "win32" else "klamm.system.windows",
+          "klamm.testing.plugin", "klamm.explore.under_pytest.")  # these run inside pytest
 for module in pkgutil.walk_packages(klamm.__path__, "klamm."):
-    if not module.name.endswith("__main__") and module.name not in others:
+    if not module.name.endswith("__main__") and not module.name.startswith(others):
         importlib.import_module(module.name)
 import bz2, ctypes, lzma, ssl, uuid, rich.progress, rich.table
 print(native.IS_ON)
