@@ -12,8 +12,9 @@
   <description>klamm with its own Python, as a jar for each platform</description>
 
   <properties>
-    <!-- The jar of a platform is empty if this folder has no archive for it. The profile "release" refuses that. -->
-    <klamm.archives>${project.basedir}/../../../dist</klamm.archives>
+    <!-- The jar of a platform is empty if this folder has no archive for it. The profile "release" refuses that.
+         The enforcer plugin does not accept a path with "..". -->
+    <klamm.archives>${project.file.parentFile.parentFile.parentFile.parentFile}/dist</klamm.archives>
   </properties>
 
   <build>
