@@ -31,7 +31,10 @@ from rattler.package_streaming import download_to_path, extract
 
 url, digest, folder = sys.argv[1:]
 file = pathlib.Path(folder).with_name(url.rpartition("/")[2])
-asyncio.run(download_to_path(Client.default_client(), url, file))
+try:
+    asyncio.run(download_to_path(Client.default_client(), url, file))
+except Exception as error:
+    sys.exit(f"cannot download {url}: {error}. Check your network, and HTTPS_PROXY if you need a proxy.")
 if hashlib.sha256(file.read_bytes()).hexdigest() != digest:
     sys.exit(f"{url} does not have the pinned SHA-256 digest {digest}")
 extract(file, folder)
