@@ -19,8 +19,9 @@ from packaging.version import Version
 
 from compat.harness.kafka_jars import ROOT
 from tools.release import installed_broker, wheels
+from tools.release.platforms import PLATFORMS, this_platform
 from tools.release.programs import Failed, run, uv
-from tools.release.pythons import PLATFORMS, VERSIONS, python, this_platform
+from tools.release.pythons import VERSIONS, python
 
 HAS_COMPILER = shutil.which(os.environ.get("CC", "cc")) is not None
 
