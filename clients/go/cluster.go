@@ -67,8 +67,8 @@ type Services struct {
 	Registry, Rest, Metrics, Console, HTTP string
 }
 
-// A Node is a broker, a controller, or both. All nodes are in one process,
-// which also serves other clusters unless [Options.OwnProcess] is set.
+// A Node is a broker, a controller, or both. All nodes have the same PID, and a signal to it hits only their
+// cluster. Unless [Options.OwnProcess] is set, it belongs to an idle stand-in for the shared process.
 type Node struct {
 	ID, PID int
 	Address string

@@ -56,7 +56,7 @@ type Options struct {
 
 	// StartTimeout is two minutes by default.
 	StartTimeout time.Duration `json:"-"`
-	// OwnProcess gives the cluster a new process, for a test that sends signals to [Node.PID] or needs another core.
+	// OwnProcess gives the cluster a new process, for a test that needs another core or measures the process.
 	OwnProcess bool `json:"-"`
 }
 

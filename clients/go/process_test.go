@@ -20,7 +20,15 @@ import (
 	klamm "klamm.dev/klamm/clients/go"
 )
 
-func pid(c *klamm.Cluster) int { return c.Nodes()[0].PID }
+// pid returns the process that serves a running cluster. In a shared process, that is the parent of the nodes' stand-in.
+func pid(c *klamm.Cluster) int {
+	node, parent := c.Nodes()[0].PID, 0
+	must(fmt.Sscan(string(must(exec.Command("ps", "-o", "ppid=", "-p", fmt.Sprint(node)).Output())), &parent))
+	if parent == os.Getpid() {
+		return node
+	}
+	return parent
+}
 
 func isAlive(pid int) bool { return must(os.FindProcess(pid)).Signal(syscall.Signal(0)) == nil }
 
@@ -52,21 +60,23 @@ func TestClustersShareAProcess(t *testing.T) {
 		}()
 	}
 	starts.Wait()
+	first := pid(clusters[0])
 	for i, c := range clusters {
-		equal(t, pid(c), pid(clusters[0]))
+		equal(t, pid(c), first)
 		equal(t, status(c.Records(ctx, fmt.Sprint("t", i))), 0)
 		equal(t, status(c.Records(ctx, fmt.Sprint("t", i+1))), 404)
 		ok(c.Close())
+		equal(t, isAlive(c.Nodes()[0].PID), false)
 		_, err := net.Dial("tcp", c.BootstrapServers()[0])
 		equal(t, errors.Is(err, syscall.ECONNREFUSED), true)
 	}
 	t.Setenv("BROKERS_OF_THIS_TEST", "a")
 	contains(t, standardError(t, func() {
-		equal(t, pid(klamm.Start(t, klamm.Options{Settings: map[string]string{"zookeeper.connect": "zk:1"}})), pid(clusters[0]))
+		equal(t, pid(klamm.Start(t, klamm.Options{Settings: map[string]string{"zookeeper.connect": "zk:1"}})), first)
 	}), "zookeeper.connect")
-	equal(t, pid(klamm.Start(t, klamm.Options{OwnProcess: true})) != pid(clusters[0]), true)
+	equal(t, pid(klamm.Start(t, klamm.Options{OwnProcess: true})) != first, true)
 	t.Setenv("KLAMM_OWN_PROCESS", "1")
-	equal(t, pid(klamm.Start(t)) != pid(clusters[0]), true)
+	equal(t, pid(klamm.Start(t)) != first, true)
 }
 
 func TestTheIdleProcessNeedsNoGoroutine(t *testing.T) {
@@ -84,10 +94,11 @@ func TestTheIdleProcessNeedsNoGoroutine(t *testing.T) {
 
 func TestAKilledProcessIsReplaced(t *testing.T) {
 	killed := must(klamm.Launch(context.Background(), klamm.Options{}))
-	ok(must(os.FindProcess(pid(killed))).Kill())
-	equal(t, pid(klamm.Start(t)) != pid(killed), true)
+	process := pid(killed)
+	ok(must(os.FindProcess(process)).Kill())
+	equal(t, pid(klamm.Start(t)) != process, true)
 	contains(t, killed.Close(), "klamm ended unexpectedly")
-	equal(t, isAlive(pid(killed)), false)
+	equal(t, isAlive(process), false)
 }
 
 func TestRelativePathsFollowTheWorkingDirectory(t *testing.T) {
@@ -98,8 +109,9 @@ func TestRelativePathsFollowTheWorkingDirectory(t *testing.T) {
 	ok(os.WriteFile("seed.json", []byte(`{"topics": [{"name": "here"}]}`), 0o644))
 	must(klamm.Start(t, klamm.Options{Seed: "seed.json"}).Records(ctx, "here"))
 	ok(earlier.Reset(ctx))
+	process := pid(earlier)
 	ok(earlier.Close())
-	equal(t, isAlive(pid(earlier)), false)
+	equal(t, isAlive(process), false)
 }
 
 func TestAStartThatIsCanceledLeavesTheOthersRunning(t *testing.T) {

@@ -59,7 +59,7 @@ export interface StartOptions extends Omit<Options, "topics" | "seed" | "faults"
   seed?: string | Seed;
   /** Rules such as `{ do: "delay", api: "Fetch", ms: 200 }`. By default, their hits have no limit. */
   faults?: readonly (string | ({ do: Action } & RuleKeys))[];
-  /** Gives the cluster a new process, for a test that sends signals to a node's `pid` or needs another core. */
+  /** Gives the cluster a new process, for a test that needs another core or measures the process. */
   ownProcess?: boolean;
 }
 
@@ -102,7 +102,7 @@ export interface Cluster extends AsyncDisposable {
   readonly clusterId: string;
   /** The URL with which another process can `attach`. It contains a secret. */
   readonly controlUrl: string;
-  /** Unless `ownProcess` is set, the process `pid` also serves other clusters. */
+  /** A signal to `pid` hits only this cluster. Unless `ownProcess` is set, that process is an idle stand-in. */
   readonly nodes: { id: number; pid: number; address: string; roles: string[] }[];
   /** The settings for librdkafka, with those of `secure`. */
   readonly clientConfig: Record<string, string>;

@@ -47,18 +47,6 @@ class NodeIdentity(Protocol):
     @property
     def cluster_id(self) -> str: ...
 
-    @property
-    def pid(self) -> int: ...
-
-    @property
-    def address(self) -> str: ...
-
-    @property
-    def roles(self) -> Sequence[str]: ...
-
-    @property
-    def urls(self) -> Mapping[str, str]: ...
-
 
 class ControlledNode(Protocol):
     """A node as controls see it. `klamm.launch` runs it in this process or in a child process."""
@@ -108,8 +96,10 @@ class ControlledCluster:
         """Callbacks that save what a running node has recorded, before the node is stopped or killed."""
         self.seed: Seed | None = None
         """The topics, records and schemas that the cluster was started with."""
-        self.client_settings: Mapping[str, Any] = {}
-        """What a private control port tells the programs that attach to it. It can contain passwords."""
+        self.addresses: Callable[[], dict[str, Any]] = dict
+        """Returns the fields of the cluster's ready file."""
+        self.private_fields: Mapping[str, Any] = {}
+        """What only a private control port adds to those fields. It can contain passwords."""
         self.on_rules: Callable[[], None] = lambda: None
         """A callback that is called when fault rules are installed.
 

@@ -143,9 +143,12 @@ class ControlPort:
             return _error(error)
 
     def _addresses(self) -> dict[str, Any]:
-        from klamm.control.addresses import describe_cluster
-
-        return describe_cluster(self._cluster, self._cluster.client_settings if self._prefix else {})
+        """Describe the cluster to a program that attaches. By default the client settings name only the brokers."""
+        fields = self._cluster.addresses()
+        fields.pop("control", None)
+        for name in "client_config", "client_properties":
+            fields[name] = {"bootstrap.servers": fields["bootstrap_servers"]}
+        return {**fields, **(self._cluster.private_fields if self._prefix else {})}
 
     async def _array(self, items: Iterable[bytes], before: bytes = b"", after: bytes = b"") -> Response:
         """Join lazily encoded items into a JSON array, pausing regularly so that the event loop is not blocked."""

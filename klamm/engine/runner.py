@@ -89,6 +89,7 @@ class KafkaRunner(Runner):
         cluster = ControlledKafka(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
         await super().start()
         self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(_SEEDING_S)
+        cluster.addresses = self.ready
         try:
             await call.wait_for_metadata()
             await cluster.start_observing()

@@ -91,6 +91,7 @@ class Runner:
             from klamm.launch.control_setup import open_port, take_control
 
             self.controlled = await take_control(self.plan, self.nodes, has_controls=self._has_controls)
+            self.controlled.addresses = self.ready
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
 

@@ -123,6 +123,11 @@ class ClusterThread:
         """Ask the cluster to stop or to cancel its startup, without waiting for that."""
         self._end(0)
 
+    def block_until(self, event: threading.Event) -> None:
+        """Freeze the cluster's event loop until `event` is set, as SIGSTOP freezes a process."""
+        assert self._loop is not None
+        self._loop.call_soon_threadsafe(event.wait)
+
     def nodes(self) -> dict[int, NodeStatus]:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
 
@@ -130,13 +135,13 @@ class ClusterThread:
         """Return the cluster's addresses and nodes, in the JSON format of `klamm start --ready-file`."""
         return self._runner.ready()
 
-    def open_private_port(self, timeout_s: float = -1, *, client_settings: Mapping[str, Any] | None = None) -> str:
+    def open_private_port(self, timeout_s: float = -1, *, fields: Mapping[str, Any] | None = None) -> str:
         """Open a control port that needs neither TLS nor a login, and return its URL. Raises OSError or ValueError.
 
-        The port gives `client_settings` to the programs that attach to the cluster.
+        The port adds `fields`, such as the client settings, to its description of the cluster.
         """
-        if client_settings is not None:
-            self._controlled.client_settings = client_settings
+        if fields is not None:
+            self._controlled.private_fields = fields
         return str(self._call(self._runner.open_private_port(), timeout_s=timeout_s))
 
     def start_node(self, node_id: int) -> None:

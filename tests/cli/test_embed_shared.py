@@ -2,6 +2,8 @@
 
 import json
 import os
+import select
+import signal
 import socket
 import ssl
 import subprocess
@@ -21,6 +23,7 @@ from compat.harness.waiting import wait_until
 from klamm import __version__
 from tests.cli.test_embed import control
 
+API_VERSIONS = bytes.fromhex("0000000b 0012 0000 00000001 0001 74")
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 
@@ -99,7 +102,36 @@ def test_concurrent_starts_get_their_own_data_warnings_and_errors():
             assert warnings_in_report(plain["ready"]) == []
             assert len(warned["warnings"]) == 1 and "zookeeper.connect" in warned["warnings"][0]
             assert f"no.such.setting{n + 2}" in failed["error"]
-        assert len({node["pid"] for each in responses if "ready" in each for node in each["ready"]["nodes"]}) == 1
+
+
+@on_linux
+@pytest.mark.parametrize("ending", ["SIGKILL", "SIGTERM", "request", "request while paused"])
+def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
+    def responds(cluster, timeout_s):
+        with connect(cluster) as connection:
+            connection.sendall(API_VERSIONS)
+            return bool(select.select([connection], [], [], timeout_s)[0])
+
+    def is_closed(cluster):
+        try:
+            connect(cluster).close()
+        except ConnectionError:
+            return True
+
+    calm, target = shared.start(), shared.start()
+    pid = target["nodes"][0]["pid"]
+    os.kill(pid, signal.SIGSTOP)
+    wait_until(lambda: not responds(target, 0.2))
+    assert responds(calm, 30)
+    if ending != "request while paused":
+        os.kill(pid, signal.SIGCONT)
+        assert responds(target, 30)
+    if ending.startswith("SIG"):
+        os.kill(pid, getattr(signal, ending))
+        wait_until(lambda: is_closed(target))
+    shared.stop(target)
+    assert is_closed(target) and not Path(f"/proc/{pid}").exists() and responds(calm, 30)
+    shared.stop(calm)
 
 
 def test_a_cluster_that_is_killed_held_advanced_or_flooded_does_not_change_another(shared):
@@ -108,10 +140,9 @@ def test_a_cluster_that_is_killed_held_advanced_or_flooded_does_not_change_anoth
     is_over, sent = threading.Event(), []
 
     def flood():
-        api_versions = bytes.fromhex("0000000b 0012 0000 00000001 0001 74")
         with connect(flooded) as connection:
             while not is_over.is_set() and len(sent) < 10_000:
-                connection.sendall(api_versions * 500)
+                connection.sendall(API_VERSIONS * 500)
                 sent.append(sum(len(reader.read(int.from_bytes(reader.read(4)))) for reader in replies(connection)))
 
     def replies(connection):

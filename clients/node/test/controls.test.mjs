@@ -88,11 +88,11 @@ test("the controls of the whole cluster", async () => {
   assert.equal((await cluster.node(3, "kill", slow)).isRunning, false);
 });
 
-test("stop closes the ports, and fails once for a rule that never applied", async () => {
+test("stop ends the process, and fails once for a rule that never applied", async () => {
   await cluster.fault("hold", { api: "Produce", node: 1, optional: true });
   await cluster.fault("hold", { api: "EndTxn", node: 1 });
   await assert.rejects(cluster.stop(), /^Error: fault 3 .*EndTxn.* never applied/);
   await cluster[Symbol.asyncDispose]();
-  await assert.rejects(once(net.connect(Number(new URL(cluster.controlUrl).port), "127.0.0.1"), "connect"), { code: "ECONNREFUSED" });
+  assert.throws(() => process.kill(cluster.nodes[0].pid, 0), { code: "ESRCH" });
   await assert.rejects(cluster.report(), /the cluster has been stopped/);
 });

@@ -6,9 +6,9 @@ import os from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { attach, start } from "klamm";
+import pid from "./serving-process.js";
 
-const pid = (cluster) => cluster.nodes[0].pid;
-const isAlive = (cluster) => spawnSync("kill", ["-0", pid(cluster)]).status === 0;
+const isAlive = (id) => spawnSync("kill", ["-0", id]).status === 0;
 
 async function started(t, options) {
   const cluster = await start(options);
@@ -45,25 +45,27 @@ test("clusters share a process, and each gets its own warnings and errors", asyn
   const failure = assert.rejects(start({ broker: 3 }), /did not start: unknown key 'broker'/);
   const clusters = await Promise.all([0, 1, 2, 3].map((number) => started(t, { topics: [`t${number}`] })));
   await failure;
+  const first = pid(clusters[0]);
   for (const [number, cluster] of clusters.entries()) {
-    assert.equal(pid(cluster), pid(clusters[0]));
+    assert.equal(pid(cluster), first);
     assert.deepEqual((await cluster.report()).topics.map((topic) => topic.topic), [`t${number}`]);
     await cluster.stop();
   }
   assert.equal(printed(), "");
   setVariable(t, "BROKERS_OF_THIS_TEST", "a");
-  assert.equal(pid(await started(t, { settings: { "zookeeper.connect": "zk:1" } })), pid(clusters[0]));
+  assert.equal(pid(await started(t, { settings: { "zookeeper.connect": "zk:1" } })), first);
   assert.match(printed(), /zookeeper\.connect/);
-  assert.notEqual(pid(await started(t, { ownProcess: true })), pid(clusters[0]));
+  assert.notEqual(pid(await started(t, { ownProcess: true })), first);
   setVariable(t, "KLAMM_OWN_PROCESS", "1");
-  assert.notEqual(pid(await started(t)), pid(clusters[0]));
+  assert.notEqual(pid(await started(t)), first);
   await assert.rejects(start({ ownProcess: "yes" }), /ownProcess must be true or false/);
 });
 
 test("a killed process is replaced", async (t) => {
   const killed = await start();
-  process.kill(pid(killed), "SIGKILL");
-  assert.notEqual(pid(await started(t)), pid(killed));
+  const id = pid(killed);
+  process.kill(id, "SIGKILL");
+  assert.notEqual(pid(await started(t)), id);
   await killed.stop();
 });
 
@@ -74,8 +76,9 @@ test("relative paths follow the working directory", async (t) => {
   fs.writeFileSync("seed.json", '{"topics": [{"name": "here"}]}');
   assert.deepEqual(await (await started(t, { seed: "seed.json" })).records("here"), []);
   await earlier.reset();
+  const id = pid(earlier);
   await earlier.stop();
-  assert.equal(isAlive(earlier), false);
+  assert.equal(isAlive(id), false);
 });
 
 test("a start that times out leaves the others running", async (t) => {

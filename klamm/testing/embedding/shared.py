@@ -27,6 +27,7 @@ from klamm.schemas.exact_json import Number, write_exact
 from klamm.server.config import log_levels
 from klamm.system.collector import collector_paused
 from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
+from klamm.testing.embedding.stand_in import StandIn
 from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
@@ -110,6 +111,7 @@ class _Cluster:
         self.stopping = threading.Event()
         self._lock = threading.Lock()
         self._is_starting = True
+        self._stand_in: StandIn | None = None
 
     def start(self, spec: ClusterSpec, environ: Mapping[str, str]) -> dict[str, Any]:
         """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
@@ -119,10 +121,28 @@ class _Cluster:
                 self._is_starting = False
                 if self.stopping.is_set():
                     raise ValueError("the cluster was stopped during its startup")
-            return open_to_program(host)
+                self._stand_in = StandIn()
+            return open_to_program(host, self._stand_in.pid)
         except BaseException:
+            if self._stand_in is not None:
+                self._stand_in.close()
             host.stop()
             raise
+
+    def serve(self) -> None:
+        """Pause and stop the started cluster together with its stand-in. Return when the program has stopped it."""
+        assert self.host is not None and self._stand_in is not None
+        running = threading.Event()
+        for is_paused in self._stand_in.pauses():
+            if is_paused:
+                running.clear()
+                self.host.block_until(running)
+            else:
+                running.set()
+        running.set()
+        self._stand_in.close()
+        self.host.stop(is_quick=True)
+        self.stopping.wait()  # after a signal, the id stays in use until the stop request
 
     def _begin(self, host: ClusterThread) -> None:
         self.host = host
@@ -134,6 +154,8 @@ class _Cluster:
             self.stopping.set()
             if self._is_starting and self.host is not None:
                 self.host.begin_stop()
+            if self._stand_in is not None:
+                self._stand_in.end()
 
 
 class _Clusters:
@@ -187,9 +209,7 @@ class _Clusters:
                 last = {"error": str(error), "warnings": self._take_warnings(cluster)}
             else:
                 self.send({"id": number, "ready": ready, "warnings": self._take_warnings(cluster)})
-                cluster.stopping.wait()
-                assert cluster.host is not None
-                cluster.host.stop(is_quick=True)
+                cluster.serve()
         except Exception as error:
             last = {"error": f"klamm has failed: {error!r}", "warnings": [traceback.format_exc().rstrip()]}
         cluster.host = None

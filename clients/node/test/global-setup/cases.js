@@ -2,6 +2,7 @@
 "use strict";
 
 const { attach, start } = require("klamm");
+const servingProcess = require("../serving-process.js");
 
 module.exports = (name) => {
   test("fails with a report", async () => {
@@ -16,7 +17,7 @@ module.exports = (name) => {
 
   test("passes with a cluster of its own", async () => {
     const own = await start();
-    process.stderr.write(`own cluster in ${own.nodes[0].pid}\n`);
+    process.stderr.write(`own cluster in ${servingProcess(own)}\n`);
     await own.stop();
   });
 };

@@ -30,15 +30,19 @@ class SharedProcessTest {
         SharedProcess.retireCurrent();
     }
 
+    /** Returns the process that serves a running cluster. In a shared process, that is the stand-in's parent. */
     private static long pid(Host host) {
-        return Json.number(Json.objects(host.ready().get("nodes")).get(0), "pid");
+        long node = Json.number(Json.objects(host.ready().get("nodes")).get(0), "pid");
+        ProcessHandle parent = ProcessHandle.of(node).flatMap(ProcessHandle::parent).orElseThrow();
+        return parent.equals(ProcessHandle.current()) ? node : parent.pid();
     }
 
     /** Starts and stops a cluster, and returns the id of its process. */
     private static long pidOfNew(List<String> command, Options options, Map<String, String> environment) {
         Host host = SharedProcess.start(command, options, environment);
+        long pid = pid(host);
         host.stop();
-        return pid(host);
+        return pid;
     }
 
     private static long pidOfNew(List<String> command) {
@@ -85,8 +89,9 @@ class SharedProcessTest {
     @Test
     void aKilledProcessIsReplaced() {
         Host killed = SharedProcess.start(KLAMM, new Options(), Map.of());
-        ProcessHandle.of(pid(killed)).orElseThrow().destroyForcibly();
-        assertNotEquals(pid(killed), pidOfNew(KLAMM));
+        long pid = pid(killed);
+        ProcessHandle.of(pid).orElseThrow().destroyForcibly();
+        assertNotEquals(pid, pidOfNew(KLAMM));
         killed.stop();
     }
 
@@ -150,7 +155,7 @@ class SharedProcessTest {
             try {
                 assertEquals("ready", jvm.inputReader(UTF_8).readLine());
                 List<ProcessHandle> started = jvm.descendants().toList();
-                assertEquals(1, started.size());
+                assertEquals(21, started.size()); // klamm, and a stand-in for each cluster
                 if (isKilled) {
                     jvm.toHandle().destroyForcibly();
                 } else {
@@ -158,7 +163,7 @@ class SharedProcessTest {
                 }
                 assertTrue(jvm.waitFor(60, SECONDS));
                 // Without an init process that reaps it, an orphan stays as a zombie, which has no command.
-                for (int left = 6000; started.get(0).info().command().isPresent(); left--) {
+                for (int left = 6000; started.stream().anyMatch(each -> each.info().command().isPresent()); left--) {
                     assertTrue(left > 0, "klamm is still running");
                     Thread.sleep(10);
                 }

@@ -1,0 +1,62 @@
+"""Gives a cluster of a shared process its own process id, so that a test can signal it without hitting the others."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from typing import Final
+
+_SHELL: Final = "/bin/sh"
+
+
+class StandIn:
+    """An idle child process whose id is reported as the `pid` of a cluster's nodes.
+
+    It exits when its input closes, so it does not outlive this process.
+    """
+
+    def __init__(self) -> None:
+        """Start the process. Raises OSError."""
+        has_shell = os.name == "posix" and os.path.exists(_SHELL)  # a shell starts ten times faster than Python
+        command = [_SHELL, "-c", "read -r klamm"] if has_shell else [sys.executable, "-IS", "-c", "open(0).read()"]
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, cwd=os.path.abspath(os.sep)
+        )
+        self.pid = self._process.pid
+        self._is_paused = self._is_ending = False
+
+    def pauses(self) -> Iterator[bool]:
+        """Yield True when a signal pauses the process, and False when it continues. Return when it has exited."""
+        if sys.platform == "win32":
+            self._process.wait()
+            return
+        while self._process.returncode is None:
+            _, status = os.waitpid(self.pid, os.WUNTRACED | os.WCONTINUED)
+            self._is_paused = os.WIFSTOPPED(status)
+            if self._is_paused or os.WIFCONTINUED(status):
+                self._continue_if_ending()
+                yield self._is_paused
+            else:
+                self._process.returncode = os.waitstatus_to_exitcode(status)
+
+    def end(self) -> None:
+        """Make the process exit, without waiting for that. Any thread may call this."""
+        assert self._process.stdin is not None
+        self._is_ending = True
+        self._process.stdin.close()
+        self._continue_if_ending()
+
+    def close(self) -> None:
+        """End the process, and wait for it."""
+        self.end()
+        for _ in self.pauses():
+            pass
+
+    def _continue_if_ending(self) -> None:
+        if sys.platform != "win32" and self._is_paused and self._is_ending:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, signal.SIGCONT)
