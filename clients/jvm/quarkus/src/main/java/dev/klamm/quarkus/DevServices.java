@@ -67,7 +67,7 @@ public final class DevServices {
             if (name.startsWith(TOPICS)) {
                 String topic = name.substring(TOPICS.length()).replace("\"", "");
                 int count = RunCluster.number(name, value);
-                Report.Topic found = existing.stream().filter(each -> each.topic().equals(topic)).findAny().orElse(null);
+                var found = existing.stream().filter(each -> each.topic().equals(topic)).findAny().orElse(null);
                 if (found == null) {
                     klamm.createTopic(topic, count);
                 } else if (found.partitions() != count) {

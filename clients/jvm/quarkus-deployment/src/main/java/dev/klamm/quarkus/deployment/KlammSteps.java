@@ -19,7 +19,8 @@ import org.eclipse.microprofile.config.ConfigValue;
 
 /** The build steps that offer klamm's cluster as a Dev Service, to test resources and to integration tests. */
 public class KlammSteps {
-    private static final Pattern RELEVANT = Pattern.compile("kafka\\.bootstrap\\.servers|quarkus\\.devservices\\.enabled"
+    private static final Pattern RELEVANT = Pattern.compile(
+            "kafka\\.bootstrap\\.servers|quarkus\\.devservices\\.enabled"
             + "|quarkus\\.kafka\\.devservices\\..*|mp\\.messaging\\.connector\\.smallrye-kafka\\..*registry\\.url");
 
     /** Quarkus's steps for Kafka and Apicurio consume the item in {@code @Produce}, so this step runs before them. */
@@ -52,7 +53,8 @@ public class KlammSteps {
         Map<String, String> settings = new HashMap<>();
         for (String name : config.getPropertyNames()) {
             ConfigValue value = RELEVANT.matcher(name).matches() ? config.getConfigValue(name) : null;
-            if (value != null && value.getValue() != null && !value.getValue().isEmpty() && value.getSourceOrdinal() >= 0) {
+            if (value != null && value.getValue() != null && !value.getValue().isEmpty()
+                    && value.getSourceOrdinal() >= 0) {
                 settings.put(name, value.getValue());
             }
         }
