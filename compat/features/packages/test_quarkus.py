@@ -38,13 +38,13 @@ def maven(tmp_path_factory):
     return run
 
 
-def passed(count):
-    return f"Tests run: {count}, Failures: 0, Errors: 0, Skipped: 0\n"
+def passed(count, skipped=0):
+    return f"Tests run: {count}, Failures: 0, Errors: 0, Skipped: {skipped}\n"
 
 
 def test_test_resources_and_integration_tests_get_the_cluster(maven):
-    output = maven("verify", properties="quarkus.kafka.devservices.port=1\n")
-    assert passed(4) in output and passed(2) in output
+    output = maven("verify", "-Dklamm.registry=true", properties="quarkus.kafka.devservices.port=1\n")
+    assert passed(5) in output and passed(3) in output
     assert "no effect without a container: quarkus.kafka.devservices.provider\n" in output
     assert "quarkus.kafka.devservices.port has no effect" in output
 
@@ -55,7 +55,7 @@ def test_on_demand_the_cluster_has_the_configured_port(maven):
     output = maven(
         "verify", ON_DEMAND, "-Dtest=OrdersTest,ReceiptsTest", properties=f"quarkus.kafka.devservices.port={port}\n"
     )
-    assert passed(3) in output and passed(2) in output
+    assert passed(4, skipped=1) in output and passed(3, skipped=1) in output
     assert f"-Dkafka.bootstrap.servers=127.0.0.1:{port}" in output
 
 
