@@ -122,6 +122,27 @@ final class Child implements Host {
 
     static void kill(Process process) {
         process.descendants().forEach(ProcessHandle::destroyForcibly); // the program can be a launcher
-        process.destroyForcibly().onExit().join();
+        awaitExit(process.destroyForcibly());
+    }
+
+    /**
+     * Returns a process's exit status, and keeps the interrupt flag. It avoids {@link Process#onExit}, which needs a
+     * thread of the common pool: tests can occupy all of those.
+     */
+    static int awaitExit(Process process) {
+        boolean wasInterrupted = false;
+        try {
+            while (true) {
+                try {
+                    return process.waitFor();
+                } catch (InterruptedException error) {
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
     }
 }

@@ -99,7 +99,7 @@ final class ProcessTree {
 
     /** Waits until the program itself has exited, and returns its exit status. */
     int waitFor() {
-        return root.onExit().join().exitValue();
+        return Child.awaitExit(root);
     }
 
     synchronized void terminate() {
@@ -123,13 +123,13 @@ final class ProcessTree {
         kill();
         isOver = true; // afterwards, another process may get the id
         if (watchdog != null) {
-            watchdog.destroyForcibly().onExit().join();
+            Child.awaitExit(watchdog.destroyForcibly());
         }
     }
 
     void closeOutput() {
         printer.toHandle().destroyForcibly();
-        printer.onExit().join();
+        Child.awaitExit(printer);
     }
 
     /** Returns the program and its descendants, including earlier ones that may have lost their parent since. */

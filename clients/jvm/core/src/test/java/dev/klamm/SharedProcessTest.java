@@ -15,6 +15,8 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
@@ -146,12 +148,37 @@ class SharedProcessTest {
         }
     }
 
+    /** A test's JVM that exits while all threads of the common pool are busy, for example with poll loops. */
+    static final class Busy {
+        public static void main(String[] arguments) {
+            Klamm.start().close();
+            for (int number = 0; number < 2; number++) {
+                CompletableFuture.runAsync(new Semaphore(0)::acquireUninterruptibly);
+            }
+        }
+    }
+
+    private static Process startJvm(Class<?> main) throws IOException {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        return new ProcessBuilder(java, "-Djava.util.concurrent.ForkJoinPool.common.parallelism=2", "-cp",
+                System.getProperty("java.class.path"), main.getName()).redirectErrorStream(true).start();
+    }
+
+    @Test
+    void aJvmExitsWhileItsCommonPoolIsBusy() throws Exception {
+        Process jvm = startJvm(Busy.class);
+        try {
+            assertTrue(jvm.waitFor(60, SECONDS));
+            assertEquals(0, jvm.exitValue());
+        } finally {
+            jvm.destroyForcibly();
+        }
+    }
+
     @Test
     void twentyClustersEndWithAJvmThatExitsOrIsKilled() throws Exception {
         for (boolean isKilled : List.of(false, true)) {
-            String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-            Process jvm = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"),
-                    Forgetful.class.getName()).redirectErrorStream(true).start();
+            Process jvm = startJvm(Forgetful.class);
             try {
                 assertEquals("ready", jvm.inputReader(UTF_8).readLine());
                 List<ProcessHandle> started = jvm.descendants().toList();
