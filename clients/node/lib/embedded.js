@@ -16,7 +16,7 @@ const STOP_MS = 35_000;
 async function embed(spec, timeoutMs, ownProcess) {
   const [program, ...first] = command();
   const words = [path.resolve(program), ...first];
-  const start = { words, options: toJson(spec), directory: workingDirectory(), env: { ...process.env }, timeoutMs };
+  const start = { words, options: toJson(spec), directory: workingDirectory(), env: environment(), timeoutMs };
   const [{ older }, key] = [sharedProcesses(), start.words.join("\0")];
   if (ownProcess || process.env.KLAMM_OWN_PROCESS === "1" || older.has(key)) return inOwnProcess(start);
   const shared = await inSharedProcess(start, key);
@@ -116,6 +116,13 @@ function spawnEmbed({ words: [program, ...first], directory, env }, ...flags) {
   return /\.(cmd|bat)$/i.test(program)
     ? spawn([`"${program}"`, "embed", ...flags].join(" "), { ...options, shell: true })
     : spawn(program, [...first, "embed", ...flags], options);
+}
+
+/** Returns the variables as `spawn` passes them on. In Jest, `process.env` is a plain object that can hold numbers. */
+function environment() {
+  const variables = {};
+  for (const name in process.env) if (process.env[name] !== undefined) variables[name] = `${process.env[name]}`;
+  return variables;
 }
 
 function workingDirectory() {

@@ -61,6 +61,18 @@ test("clusters share a process, and each gets its own warnings and errors", asyn
   await assert.rejects(start({ ownProcess: "yes" }), /ownProcess must be true or false/);
 });
 
+test("variables need not be strings, as in Jest's copy of process.env", async (t) => {
+  const before = process.env;
+  t.after(() => (process.env = before));
+  process.env = { ...before, PARTITIONS: 3, UNSET: undefined };
+  const settings = {
+    "config.providers": "env",
+    "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+    "num.partitions": "${env:PARTITIONS}",
+  };
+  await started(t, { settings });
+});
+
 test("a killed process is replaced", async (t) => {
   const killed = await start();
   const id = pid(killed);
