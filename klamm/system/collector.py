@@ -10,8 +10,8 @@ from contextlib import contextmanager
 @contextmanager
 def collector_paused() -> Iterator[None]:
     """Disable garbage collection during a block that only creates long-lived objects, such as imports."""
-    was_enabled = gc.isenabled()
-    gc.disable()
+    if was_enabled := gc.isenabled():  # another thread's pause can end at any moment, and must not be renewed
+        gc.disable()
     try:
         yield
     finally:
