@@ -79,6 +79,8 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
     inputs = sorted(read & {*seeded})
     # An empty changelog is not read, and which intermediate states it gets depends on timing.
     internal = {topic for topic in written if topic in read or _CHANGELOG.search(topic)}
+    if internal == written:  # some topic must remain as the output
+        internal = read & written if written - read else set()
     times_s = [each["time"] / 1000 for each in writes]
     starts = [offset for (topic, _), offset in first_fetch_offsets(fetches).items() if topic in inputs]
     shared = [each for each in fetches if each["api"] == "ShareFetch"]  # these name no offset
@@ -87,7 +89,7 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         inputs=inputs,
         written=sorted(written),
         committed=sorted(_topics(commits)),
-        internal=sorted(internal) if written - internal else [],
+        internal=sorted(internal),
         groups=sorted({group for each in cluster.requests(GROUP_APIS) for group in each["groups"]}),
         is_member=bool(cluster.requests(_JOINS)),
         is_transactional=bool(cluster.requests("EndTxn")),

@@ -1,7 +1,10 @@
 """What a clean run shows about an application."""
 
+from contextlib import closing
+
 import pytest
 from confluent_kafka import Producer
+from kafka import KafkaConsumer, KafkaProducer
 
 from klamm.explore.behaviour import observe
 from klamm.testing import Cluster
@@ -23,3 +26,14 @@ def test_the_changelog_of_a_state_store_is_no_output_even_if_it_is_never_read(wr
         assert producer.flush(30) == 0
         del producer
         assert observe(cluster, (), is_batch=False).internal == internal
+
+
+def test_a_changelog_is_the_output_if_all_other_topics_are_read_back():
+    with Cluster(topics=["shop-repartition", "shop-sums-changelog"]) as cluster:
+        with closing(KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)) as producer:
+            for topic in "shop-repartition", "shop-sums-changelog":
+                producer.send(topic, b"1").get(30)
+        settings = {"bootstrap_servers": cluster.bootstrap_servers, "auto_offset_reset": "earliest"}
+        with closing(KafkaConsumer("shop-repartition", **settings)) as consumer:
+            assert consumer.poll(30_000)
+        assert observe(cluster, (), is_batch=False).internal == ["shop-repartition"]
