@@ -54,6 +54,8 @@ class Runner:
         self.control_url = ""
         self.controlled: ControlledCluster | None = None
         """The cluster as controls see it. Set by `start` if the cluster has controls, a seed or shared fault rules."""
+        self.stand_in_pid = 0
+        """If set, `ready` reports this process id instead of the nodes' own."""
         self.plan, self.nodes = plan, list(nodes)
         self.preset = plan.preset
         """The security settings for clients. `start` adds the URL of the OAuth token issuer."""
@@ -148,7 +150,7 @@ class Runner:
         rows = [
             {
                 "id": node.serving.node_id,
-                "pid": node.serving.pid if node.is_ready else None,
+                "pid": (self.stand_in_pid or node.serving.pid) if node.is_ready else None,
                 "address": node.serving.address,
                 "roles": node.serving.roles,
             }

@@ -135,6 +135,10 @@ class ClusterThread:
         """Return the cluster's addresses and nodes, in the JSON format of `klamm start --ready-file`."""
         return self._runner.ready()
 
+    def report_pid(self, pid: int) -> None:
+        """Make `ready` and the control ports report `pid` as the process id of all nodes."""
+        self._runner.stand_in_pid = pid
+
     def open_private_port(self, timeout_s: float = -1, *, fields: Mapping[str, Any] | None = None) -> str:
         """Open a control port that needs neither TLS nor a login, and return its URL. Raises OSError or ValueError.
 

@@ -122,7 +122,8 @@ class _Cluster:
                 if self.stopping.is_set():
                     raise ValueError("the cluster was stopped during its startup")
                 self._stand_in = StandIn()
-            return open_to_program(host, self._stand_in.pid)
+            host.report_pid(self._stand_in.pid)
+            return open_to_program(host)
         except BaseException:
             if self._stand_in is not None:
                 self._stand_in.close()

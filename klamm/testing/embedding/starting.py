@@ -26,15 +26,10 @@ def parse_options(text: str | bytes) -> ClusterSpec:
     return spec
 
 
-def open_to_program(host: ClusterThread, pid: int | None = None) -> dict[str, Any]:
-    """Open a started cluster's private control port. Return its URL, the addresses and the client settings.
-
-    `pid` replaces the process id of the nodes.
-    """
+def open_to_program(host: ClusterThread) -> dict[str, Any]:
+    """Open a started cluster's private control port. Return its URL, the addresses and the client settings."""
     ready = host.ready()
-    private: dict[str, Any] = _client_settings(host, ready["bootstrap_servers"])
-    if pid is not None:
-        private["nodes"] = [node | {"pid": pid} for node in ready["nodes"]]
+    private = _client_settings(host, ready["bootstrap_servers"])
     return {**ready, "control": host.open_private_port(fields=private), **private}
 
 
