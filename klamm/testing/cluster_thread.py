@@ -77,7 +77,7 @@ class ClusterThread:
         this process's environment variables for klamm's nodes.
         """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
-        self._environ, self._is_quick = environ, False
+        self._environ, self._is_killed = environ, False
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -112,15 +112,18 @@ class ClusterThread:
     def _await_start(self) -> bool:
         return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # downloading Kafka can take long
 
-    def stop(self, *, is_quick: bool = False) -> None:
-        """Stop the cluster. With `is_quick`, a single node in memory skips its controlled shutdown."""
-        self._is_quick = is_quick
+    def stop(self) -> None:
         self._end(None)
         if self._error is not None:
             raise self._error
 
     def begin_stop(self) -> None:
         """Ask the cluster to stop or to cancel its startup, without waiting for that."""
+        self._end(0)
+
+    def begin_kill(self) -> None:
+        """Ask the cluster to stop as in a crash, without a controlled shutdown. `stop` then waits for that."""
+        self._is_killed = True
         self._end(0)
 
     def block_until(self, event: threading.Event) -> None:
@@ -263,7 +266,8 @@ class ClusterThread:
                     await self._starts.cancel()
                 # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
                 # leaders.
-                if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None and not self._is_quick):
+                is_clean = not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None)
+                if is_clean and not self._is_killed:
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(runner.stop(), TIMEOUT_S)
         finally:

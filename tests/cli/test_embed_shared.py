@@ -61,9 +61,10 @@ class Shared:
 
 
 @contextmanager
-def shared_process(**options):
+def shared_process(prefix=(), **options):
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-    with subprocess.Popen([sys.executable, "-m", "klamm", "embed", "--shared"], **pipes, **options) as process:
+    command = [*prefix, sys.executable, "-m", "klamm", "embed", "--shared"]
+    with subprocess.Popen(command, **pipes, **options) as process:
         yield Shared(process)
         assert process.communicate()[1] == b"" and process.returncode == 0
 
@@ -132,6 +133,22 @@ def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
     shared.stop(target)
     assert is_closed(target) and not Path(f"/proc/{pid}").exists() and responds(calm, 30)
     shared.stop(calm)
+
+
+@on_linux
+@pytest.mark.parametrize(("ending", "is_clean"), [("SIGKILL", False), ("SIGTERM", True), ("request", True)])
+def test_sigkill_leaves_the_data_directory_as_a_crash_does(shared, tmp_path, ending, is_clean):
+    cluster = shared.start({"data_dir": str(tmp_path)})
+    if ending != "request":
+        os.kill(cluster["nodes"][0]["pid"], getattr(signal, ending))
+    shared.stop(cluster)
+    assert any(tmp_path.rglob(".kafka_cleanshutdown")) == is_clean
+
+
+@on_linux
+def test_a_cluster_stops_if_the_program_ignores_sigchld():
+    with shared_process(prefix=["env", "--ignore-signal=CHLD"]) as shared:
+        shared.stop(shared.start())
 
 
 def test_a_cluster_that_is_killed_held_advanced_or_flooded_does_not_change_another(shared):
@@ -270,7 +287,7 @@ def test_a_cluster_gets_the_directory_and_environment_of_its_request(tmp_path):
 
 def test_numbers_in_the_options_keep_their_digits(shared):
     shared.write('{"id": -1, "start": {"topics": [{"name": "t", "records": [{"value": {"price": 1.10}}]}]}}')
-    assert "1.10" in values(shared.response(-1)["ready"], "t")[0]
+    assert values(shared.response(-1)["ready"], "t")[0].replace(" ", "") == '{"price":1.10}'
     shared.stop({"id": -1})
 
 
@@ -322,7 +339,8 @@ def test_a_public_control_port_has_no_client_settings(shared):
     trust = ssl.create_default_context(cafile=cluster["client_config"]["ssl.ca.location"])
     with closing(HTTPSConnection("localhost", port, context=trust, timeout=30)) as connection:
         connection.request("GET", "/cluster")
-        assert json.load(connection.getresponse())["client_config"] == {
-            "bootstrap.servers": cluster["bootstrap_servers"]
-        }
+        described = json.load(connection.getresponse())
+    servers = {"bootstrap.servers": cluster["bootstrap_servers"]}
+    assert described["client_config"] == described["client_properties"] == servers
+    assert "control" not in described and described["nodes"] == cluster["nodes"]
     shared.stop(cluster)

@@ -11,6 +11,7 @@ import gc
 import json
 import logging
 import re
+import signal
 import sys
 import threading
 import time
@@ -45,6 +46,8 @@ _KEYS: Final[Mapping[str, Mapping[str, type]]] = {
 
 def serve(lines: Iterable[bytes], output: TextIO) -> None:
     """Respond to requests until the input ends or the process is asked to exit. Then stop all clusters."""
+    if sys.platform != "win32":  # if the program ignores SIGCHLD, this process could not wait for its stand-ins
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     clusters = _Clusters(output)
     clusters.send({"version": __version__})
     _warm_up()
@@ -110,11 +113,12 @@ class _Cluster:
         self.host: ClusterThread | None = None
         self.stopping = threading.Event()
         self._lock = threading.Lock()
-        self._is_starting = True
+        self._is_starting, self._has_files = True, False
         self._stand_in: StandIn | None = None
 
     def start(self, spec: ClusterSpec, environ: Mapping[str, str]) -> dict[str, Any]:
         """Start the cluster, and return its description. Raises one of `START_ERRORS`."""
+        self._has_files = not spec.memory
         host = ClusterThread(spec, as_processes=False, environ=environ, on_begin=self._begin)
         try:
             with self._lock:
@@ -140,9 +144,11 @@ class _Cluster:
                 self.host.block_until(running)
             else:
                 running.set()
+        if self._stand_in.has_crashed or not self._has_files:  # only files gain from a controlled shutdown
+            self.host.begin_kill()
         running.set()
         self._stand_in.close()
-        self.host.stop(is_quick=True)
+        self.host.stop()
         self.stopping.wait()  # after a signal, the id stays in use until the stop request
 
     def _begin(self, host: ClusterThread) -> None:

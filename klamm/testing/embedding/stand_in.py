@@ -10,6 +10,8 @@ import sys
 from collections.abc import Iterator
 from typing import Final
 
+from klamm.system.calls import SYSTEM
+
 _SHELL: Final = "/bin/sh"
 
 
@@ -22,12 +24,17 @@ class StandIn:
     def __init__(self) -> None:
         """Start the process. Raises OSError."""
         has_shell = os.name == "posix" and os.path.exists(_SHELL)  # a shell starts ten times faster than Python
-        command = [_SHELL, "-c", "read -r klamm"] if has_shell else [sys.executable, "-IS", "-c", "open(0).read()"]
-        self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, cwd=os.path.abspath(os.sep)
-        )
+        command = [_SHELL, "-c", "read -r klamm || :"] if has_shell else [sys.executable, "-IS", "-c", "open(0).read()"]
+        null, root = subprocess.DEVNULL, os.path.abspath(os.sep)  # a paused orphan must not hold the test's pipes
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd=root)
         self.pid = self._process.pid
         self._is_paused = self._is_ending = False
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether the process has been killed in a way that leaves a broker no time to shut down, as by SIGKILL."""
+        clean = (0, *(-number for number in (signal.SIGINT, *SYSTEM.STOP_SIGNALS)))
+        return self._process.returncode not in (None, *clean)
 
     def pauses(self) -> Iterator[bool]:
         """Yield True when a signal pauses the process, and False when it continues. Return when it has exited."""
