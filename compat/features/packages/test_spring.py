@@ -3,8 +3,10 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -12,13 +14,16 @@ import pytest
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(900)]
 
+PROJECTS = Path(__file__).parent / "jvm"
 REPOSITORY = ROOT / ".cache/maven"
-BOOTS = ["3.2.12", "3.5.7", "4.1.0"]
+GRADLE_VERSION = "9.3.1"
+BOOTS = ["3.2.12", "3.5.7", "4.0.6", "4.1.0"]
 KLAMM = f"dev.klamm:klamm-spring:{__version__}"
 SPRING = "org.springframework.kafka:spring-kafka"
-ENGINE = "org.junit.jupiter:junit-jupiter-engine"
+JUPITER = "org.junit.jupiter:junit-jupiter"
+FRAME = "*" * 100
 ENVIRON = os.environ | {
     "KLAMM_EXECUTABLE": str(Path(sys.executable).with_name("klamm")),
     "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1",
@@ -26,13 +31,95 @@ ENVIRON = os.environ | {
 
 
 def run(folder, *command):
-    done = subprocess.run(command, cwd=folder, env=ENVIRON, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    assert done.returncode == 0, done.stdout[-8000:]
-    return done.stdout
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}
+    with subprocess.Popen(command, cwd=folder, env=ENVIRON, **options) as process:
+        try:
+            output = process.communicate()[0]
+        except BaseException:  # after a timeout, also stop the JVM that runs the tests
+            os.killpg(process.pid, signal.SIGKILL)
+            raise
+    assert process.returncode == 0, output[-8000:]
+    return output
 
 
 def maven(folder, *arguments):
     return run(folder, "mvn", "-B", "-ntp", f"-Dmaven.repo.local={REPOSITORY}", *arguments)
+
+
+@dataclass
+class Maven:
+    folder: Path
+
+    def declare(self, boot, dependencies):
+        def dependency(coordinates, more=""):
+            parts = zip(("groupId", "artifactId", "version"), coordinates.split(":"), strict=False)
+            return f"<dependency>{''.join(f'<{tag}>{text}</{tag}>' for tag, text in parts)}{more}</dependency>"
+
+        bom = f"org.springframework.boot:spring-boot-dependencies:{boot}"
+        managed = dependency(bom, "<type>pom</type><scope>import</scope>") if boot else ""
+        (self.folder / "pom.xml").write_text(f"""<project><modelVersion>4.0.0</modelVersion>
+            <groupId>shop</groupId><artifactId>shop</artifactId><version>1</version>
+            <properties><maven.compiler.release>17</maven.compiler.release></properties>
+            <dependencyManagement><dependencies>{managed}</dependencies></dependencyManagement>
+            <dependencies>{"".join(map(dependency, dependencies))}</dependencies>
+            <build><plugins>
+              <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version></plugin>
+              <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.2</version></plugin>
+            </plugins></build></project>""")
+
+    def class_path(self, boot, dependencies):
+        self.declare(boot, dependencies)
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
+        maven(self.folder, goal, "-Dmdep.outputFile=path", "-DincludeTypes=jar")
+        return (self.folder / "path").read_text().split(os.pathsep)
+
+    def test(self, boot, dependencies):
+        self.declare(boot, dependencies)
+        return maven(self.folder, "test")
+
+
+@dataclass
+class Gradle:
+    folder: Path
+    program: str
+
+    def run(self, boot, dependencies, task):
+        lines = [f"implementation platform('org.springframework.boot:spring-boot-dependencies:{boot}')"] if boot else []
+        lines += [f"testImplementation '{each}'" for each in dependencies]
+        (self.folder / "settings.gradle").write_text("")
+        (self.folder / "build.gradle").write_text(f"""plugins {{ id 'java' }}
+            repositories {{
+                maven {{ url = '{REPOSITORY.as_uri()}'; content {{ includeGroup 'dev.klamm' }} }}
+                mavenCentral()
+            }}
+            dependencies {{ {"; ".join(lines)} }}
+            test {{ useJUnitPlatform() }}
+            file('path').text = configurations.testRuntimeClasspath.asPath""")
+        return run(self.folder, self.program, "--no-daemon", "--gradle-user-home", ROOT / ".cache/gradle", task)
+
+    def class_path(self, boot, dependencies):
+        self.run(boot, dependencies, "help")
+        return (self.folder / "path").read_text().split(os.pathsep)
+
+    def test(self, boot, dependencies):
+        return self.run(boot, dependencies, "test")
+
+
+@pytest.fixture(scope="module")
+def gradle_program():
+    prefix = ROOT / f".cache/gradle-{GRADLE_VERSION}"
+    if found := shutil.which("gradle") or shutil.which(prefix / "bin/gradle"):
+        return str(found)
+    if not shutil.which("micromamba"):
+        pytest.skip("needs gradle, or micromamba to install it")
+    channel = "--override-channels", "-c", "conda-forge"
+    run(ROOT, "micromamba", "create", "-q", "-y", "-p", prefix, *channel, "--no-deps", f"gradle={GRADLE_VERSION}")
+    return str(prefix / "bin/gradle")
+
+
+@pytest.fixture(params=["maven", "gradle"])
+def build(request, tmp_path):
+    return Maven(tmp_path) if request.param == "maven" else Gradle(tmp_path, request.getfixturevalue("gradle_program"))
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -42,12 +129,17 @@ def installed(tmp_path_factory):
     maven(copy, "install", "-pl", "spring", "-am", "-Dmaven.test.skip", "-Dklamm.archives=none")
 
 
+def passed(folder):
+    """Return the number of tests that passed, from the reports of either build tool."""
+    reports = "".join(path.read_text() for path in folder.rglob("TEST-*.xml"))
+    assert not re.search("<(skipped|failure|error)", reports)
+    return reports.count("<testcase ")
+
+
 @pytest.mark.parametrize("broker", ["klamm", "kafka"])
 @pytest.mark.parametrize("boot", BOOTS)
 def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
-    if (boot, broker) == ("4.1.0", "kafka"):
-        pytest.skip("the project does not finish on Kafka 4's embedded broker; the cause is unknown")
-    shutil.copytree(Path(__file__).parent / "jvm/spring", tmp_path, dirs_exist_ok=True)
+    shutil.copytree(PROJECTS / "spring", tmp_path, dirs_exist_ok=True)
     options = [f"-Dboot.version={boot}", f"-Dklamm.version={__version__}"]
     if boot < "4":
         options += ["-Dkafka.group=org.springframework.kafka", "-Dkafka.artifact=spring-kafka"]
@@ -57,56 +149,32 @@ def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
     if broker == "kafka":  # OrdersTest needs a fixed port, which Spring's KRaft broker ignores
         options += ["-Dkafka=true", "-Dtest=!OrdersTest"]
     output = maven(tmp_path, "test", *options)
-    assert f"Tests run: {6 + 2 * (boot < '4') + (broker == 'klamm')}, Failures: 0, Errors: 0, Skipped: 0\n" in output
-    assert ("klamm: ignored: " in output) == (broker == "klamm") and "*" * 100 not in output
+    assert passed(tmp_path) == 6 + 2 * (boot < "4") + (broker == "klamm")
+    assert ("klamm: ignored: " in output) == (broker == "klamm") and FRAME not in output
 
 
-def write_pom(folder, boot, dependencies):
-    def dependency(coordinates, more=""):
-        parts = zip(("groupId", "artifactId", "version"), coordinates.split(":"), strict=False)
-        return f"<dependency>{''.join(f'<{tag}>{text}</{tag}>' for tag, text in parts)}{more}</dependency>"
-
-    bom = f"org.springframework.boot:spring-boot-dependencies:{boot}"
-    managed = dependency(bom, "<type>pom</type><scope>import</scope>") if boot else ""
-    (folder / "pom.xml").write_text(
-        "<project><modelVersion>4.0.0</modelVersion><groupId>shop</groupId><artifactId>shop</artifactId>"
-        f"<version>1</version><dependencyManagement><dependencies>{managed}</dependencies></dependencyManagement>"
-        f"<dependencies>{''.join(map(dependency, dependencies))}</dependencies></project>"
-    )
+@pytest.mark.parametrize(("version", "junit"), [("4.1.1", "6.0.3"), ("4.0.5", "6.0.3"), ("3.3.10", "5.11.4")])
+def test_without_boot_klamm_replaces_spring_kafka_test(build, version, junit):
+    shutil.copytree(PROJECTS / "spring-without-boot", build.folder, dirs_exist_ok=True)
+    output = build.test("", [f"{SPRING}:{version}", f"{JUPITER}:{junit}", KLAMM])
+    assert passed(build.folder) == 3
+    # Gradle upgrades kafka-clients to the version of spring-kafka-test 4.1.
+    is_mixed = version < ("4.1" if isinstance(build, Gradle) else "4")
+    assert (f"spring-kafka {version[:3]}, but spring-kafka-test 4.1" in output) == (FRAME in output) == is_mixed
 
 
-def maven_class_path(folder, boot, dependencies):
-    write_pom(folder, boot, dependencies)
-    maven(folder, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath", "-Dmdep.outputFile=path")
-    return (folder / "path").read_text().split(os.pathsep)
-
-
-def gradle_class_path(folder, boot, dependencies):
-    if not shutil.which("gradle"):
-        pytest.skip("needs gradle")
-    lines = [f"implementation platform('org.springframework.boot:spring-boot-dependencies:{boot}')"] if boot else []
-    lines += [f"testImplementation '{each}'" for each in dependencies]
-    (folder / "settings.gradle").write_text("")
-    (folder / "build.gradle").write_text(
-        "plugins { id 'java' }\n"
-        f"repositories {{ maven {{ url = '{REPOSITORY.as_uri()}'; content {{ includeGroup 'dev.klamm' }} }}\n"
-        "mavenCentral() }\n"
-        f"dependencies {{ {'; '.join(lines)} }}\n"
-        "file('path').text = configurations.testRuntimeClasspath.asPath\n"
-    )
-    run(folder, "gradle", "--no-daemon", "--quiet", "--gradle-user-home", str(ROOT / ".cache/gradle"), "help")
-    return (folder / "path").read_text().split(os.pathsep)
-
-
-@pytest.mark.parametrize("resolve", [maven_class_path, gradle_class_path])
-@pytest.mark.parametrize(("boot", "version"), [*((boot, "") for boot in BOOTS), ("", ":3.3.10"), ("", ":4.1.1")])
-def test_no_other_dependency_changes(tmp_path, resolve, boot, version):
+@pytest.mark.parametrize(
+    ("boot", "version"), [*((boot, "") for boot in BOOTS), ("", ":3.3.10"), ("", ":4.0.5"), ("", ":4.1.1")]
+)
+def test_no_other_dependency_changes(build, boot, version):
     main, test = SPRING + version, f"{SPRING}-test{version}"
-    before = {Path(jar).name for jar in resolve(tmp_path, boot, [main, test])}
-    after = [Path(jar).name for jar in resolve(tmp_path, boot, [main, KLAMM] if boot else [main, KLAMM, test])]
-    assert {jar for jar in after if not jar.startswith("klamm-")} <= before
-    order = [match[0] for jar in after if (match := re.match("klamm-spring|spring-kafka-test", jar))]
-    assert order == ["klamm-spring", "spring-kafka-test"]
+    before = {Path(jar).name for jar in build.class_path(boot, [main, test])}
+    for dependencies in [[main, KLAMM, test], [main, KLAMM]] if boot else [[main, KLAMM, test]]:
+        after = [Path(jar).name for jar in build.class_path(boot, dependencies)]
+        others = {jar for jar in after if not jar.startswith("klamm-")}
+        assert others == before if test in dependencies else others < before
+        order = [match[0] for jar in after if (match := re.match("klamm-spring|spring-kafka-test", jar))]
+        assert order == ["klamm-spring", "spring-kafka-test"]
 
 
 @pytest.mark.parametrize(
@@ -114,11 +182,28 @@ def test_no_other_dependency_changes(tmp_path, resolve, boot, version):
     [
         ("3.5.7", [SPRING, f"{SPRING}-test", KLAMM], "starts Apache Kafka, NOT klamm"),
         ("3.1.12", [SPRING, KLAMM], "or later, but this project has 3.0"),
-        ("", [f"{SPRING}:3.3.10", KLAMM], "spring-kafka 3.3, but spring-kafka-test 3.1"),
     ],
 )
-def test_a_wrong_class_path_is_reported(tmp_path, boot, dependencies, warning):
-    session = "org.junit.platform.launcher.core.LauncherFactory.openSession"
-    path = os.pathsep.join(maven_class_path(tmp_path, boot, [*dependencies, ENGINE + ("" if boot else ":5.10.1")]))
-    (tmp_path / "Open.java").write_text(f"class Open {{ public static void main(String[] a) {{ {session}(); }} }}")
-    assert warning in run(tmp_path, "java", "-cp", path, "Open.java")
+def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
+    source = build.folder / "src/test/java/EmptyTest.java"
+    source.parent.mkdir(parents=True)
+    source.write_text("class EmptyTest { @org.junit.jupiter.api.Test void passes() {} }")
+    output = build.test(boot, [*dependencies, JUPITER])
+    assert warning in output and FRAME in output
+
+
+def test_the_examples_of_the_guide_run(build):
+    folder = build.folder / "src/test/java/shop"
+    folder.mkdir(parents=True)
+    for example in re.findall(r"```java\n(.*?)```", (ROOT / "docs/guides/spring.md").read_text(), re.S):
+        name = re.search(r"^class (\w+)", example, re.M)[1]
+        (folder / f"{name}.java").write_text(f"package shop;\n{example}")
+    (folder / "Shop.java").write_text("""package shop;
+        @org.springframework.boot.autoconfigure.SpringBootApplication
+        class Shop {
+            @org.springframework.kafka.annotation.KafkaListener(topics = "orders", groupId = "billing")
+            void charge(String order) {}
+        }""")
+    starter = "org.springframework.boot:spring-boot-starter-"
+    output = build.test(BOOTS[-1], [f"{starter}kafka", KLAMM, f"{starter}kafka-test"])
+    assert passed(build.folder) == 1 and FRAME not in output

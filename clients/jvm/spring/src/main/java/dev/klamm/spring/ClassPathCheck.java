@@ -37,11 +37,18 @@ public final class ClassPathCheck implements LauncherSessionListener {
                     + "klamm-spring on the class path. Declare klamm-spring before spring-kafka-test, and before any "
                     + "dependency that includes it, such as spring-boot-starter-kafka-test.");
         }
-        if (!main.isEmpty() && !test.isEmpty() && !main.equals(test)) {
+        if (!main.isEmpty() && !test.isEmpty() && isHarmful(main, test)) {
             return Optional.of("this project has spring-kafka " + main + ", but spring-kafka-test " + test
-                    + ". Declare spring-kafka-test after klamm-spring, with the version of spring-kafka.");
+                    + ", so the tests may use other Kafka or Spring libraries than the application. Declare "
+                    + "spring-kafka-test after klamm-spring, with the version of spring-kafka.");
         }
         return Optional.empty();
+    }
+
+    /** Releases of one major version work together, but Gradle upgrades kafka-clients for a newer test library. */
+    private static boolean isHarmful(String main, String test) {
+        boolean isGradle = System.getProperty("org.gradle.test.worker") != null;
+        return main.charAt(0) != test.charAt(0) || isGradle && test.compareTo(main) > 0;
     }
 
     private static Optional<Class<?>> find(String name) {

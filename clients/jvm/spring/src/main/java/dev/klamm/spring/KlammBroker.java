@@ -44,7 +44,7 @@ public class KlammBroker implements EmbeddedKafkaBroker {
     int[] kafkaPorts;
     private final int partitionsPerTopic;
     private final Set<String> topics = ConcurrentHashMap.newKeySet();
-    private Duration adminTimeout = Duration.ofSeconds(10);
+    private Duration adminTimeout = Duration.ofSeconds(DEFAULT_ADMIN_TIMEOUT);
     private String brokerListProperty = BOOT_PROPERTY;
 
     /** The port of each broker's client listener, or null before the first startup. */
@@ -182,7 +182,7 @@ public class KlammBroker implements EmbeddedKafkaBroker {
         return this;
     }
 
-    /** Implements a method that Spring's interface has since 3.2. */
+    @Override
     public EmbeddedKafkaBroker adminTimeout(int seconds) {
         adminTimeout = Duration.ofSeconds(seconds);
         return this;
@@ -195,7 +195,7 @@ public class KlammBroker implements EmbeddedKafkaBroker {
     @Override
     public String getBrokersAsString() {
         Assert.notNull(boundPorts, BROKER_NEEDED);
-        return String.join(",", Arrays.stream(boundPorts).mapToObj(port -> "localhost:" + port).toList());
+        return String.join(",", Arrays.stream(boundPorts).mapToObj(port -> LOOPBACK + ":" + port).toList());
     }
 
     @Override

@@ -48,7 +48,8 @@ final class Layout {
                 .toList();
         clientListener = isKraft && names.contains(EXTERNAL) ? EXTERNAL
                 : names.contains(PLAINTEXT) || names.isEmpty() ? PLAINTEXT : names.get(0);
-        if (clientListener.equals(EXTERNAL) && isKraft) {
+        // In ZooKeeper mode, Spring refuses KRaft's listeners without a protocol map, but klamm has always taken them.
+        if (names.contains(EXTERNAL) && (isKraft || !settings.containsKey(PROTOCOL_MAP))) {
             addKraftListenerSettings(names);
         }
         removeOwnSettings();

@@ -28,7 +28,7 @@ import org.springframework.kafka.test.EmbeddedKafkaZKBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 
-@EmbeddedKafka(topics = "orders", partitions = 3,
+@EmbeddedKafka(topics = "orders", partitions = 3, adminTimeout = 60,
         brokerProperties = {"log.dir=unused", "log.retention.hours=1"})
 class KlammBrokerTest {
     private static List<Integer> ids(EmbeddedKafkaBroker broker) {
@@ -54,7 +54,7 @@ class KlammBrokerTest {
         assertEquals(List.of(0), ids(broker));
         assertFalse(Files.exists(Path.of("unused")));
         assertThrows(ClassNotFoundException.class, () -> Class.forName("kafka.server.KafkaConfig"));
-        var settings = KafkaTestUtils.consumerProps("billing", "false", broker);
+        var settings = KafkaTestUtils.consumerProps(broker, "billing", false);
         try (var producer = new KafkaProducer<Integer, String>(KafkaTestUtils.producerProps(broker));
                 var consumer = new KafkaConsumer<Integer, String>(settings)) {
             producer.send(new ProducerRecord<>("orders", "skipped"));
@@ -97,15 +97,15 @@ class KlammBrokerTest {
         int port = freePorts();
         String address = "localhost:" + port;
         for (String listeners : List.of("PLAINTEXT://%s", "EXTERNAL://%s,CONTROLLER://localhost:0")) {
-            boolean isKraft = listeners.startsWith("EXTERNAL");
-            KlammBroker broker = isKraft ? new EmbeddedKafkaKraftBroker(1, 1) : new EmbeddedKafkaZKBroker(1);
-            broker.brokerProperty("listeners", listeners.formatted(address)).afterPropertiesSet();
-            try {
-                broker.addTopics("orders");
-                assertEquals(isKraft ? address : "127.0.0.1:" + port,
-                        System.getProperty("spring.embedded.kafka.brokers"));
-            } finally {
-                broker.destroy();
+            for (KlammBroker broker : List.of(new EmbeddedKafkaKraftBroker(1, 1), new EmbeddedKafkaZKBroker(1))) {
+                broker.brokerProperty("listeners", listeners.formatted(address)).afterPropertiesSet();
+                try {
+                    broker.addTopics("orders");
+                    assertEquals(broker instanceof EmbeddedKafkaKraftBroker ? address : "127.0.0.1:" + port,
+                            System.getProperty("spring.embedded.kafka.brokers"));
+                } finally {
+                    broker.destroy();
+                }
             }
         }
     }

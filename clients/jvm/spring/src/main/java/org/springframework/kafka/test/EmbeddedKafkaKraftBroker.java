@@ -13,4 +13,10 @@ public class EmbeddedKafkaKraftBroker extends KlammBroker {
         super.kafkaPorts(ports);
         return this;
     }
+
+    /** Uses the host name of Kafka's test kit, which tests compare. */
+    @Override
+    public String getBrokersAsString() {
+        return super.getBrokersAsString().replace(LOOPBACK + ":", "localhost:");
+    }
 }
