@@ -14,7 +14,7 @@ import pytest
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
 
-pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(600)]
 
 PROJECTS = Path(__file__).parent / "jvm"
 REPOSITORY = ROOT / ".cache/maven"
@@ -145,11 +145,15 @@ def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
         options += ["-Dkafka.group=org.springframework.kafka", "-Dkafka.artifact=spring-kafka"]
     else:
         options += ["-Dkafka.group=org.springframework.boot", "-Dkafka.artifact=spring-boot-kafka"]
-        options += ["-Dwithout=ZooKeeperModeTest"]
+        options += ["-Dwithout=ZooKeeper*"]
+    # With several nodes, the test kit of Kafka 4 loses its quorum after an UpdateVoter request, and never stops.
+    is_single = boot >= "4" and broker == "kafka"
     if broker == "kafka":  # OrdersTest needs a fixed port, which Spring's KRaft broker ignores
-        options += ["-Dkafka=true", "-Dtest=!OrdersTest"]
+        options += ["-Dkafka=true", "-Dtest=!OrdersTest" + ",!BrokerTest" * is_single]
     output = maven(tmp_path, "test", *options)
-    assert passed(tmp_path) == 6 + 2 * (boot < "4") + (broker == "klamm")
+    assert passed(tmp_path) == 10 + 3 * (boot < "4") + (broker == "klamm") - 6 * is_single
+    for attribute in "zookeeperPort", "zkConnectionTimeout", "zkSessionTimeout":
+        assert (f"klamm: {attribute} has no effect" in output) == (broker == "klamm" and boot < "4")
     assert ("klamm: ignored: " in output) == (broker == "klamm") and FRAME not in output
 
 
@@ -189,7 +193,9 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
     source.parent.mkdir(parents=True)
     source.write_text("class EmptyTest { @org.junit.jupiter.api.Test void passes() {} }")
     output = build.test(boot, [*dependencies, JUPITER])
-    assert warning in output and FRAME in output
+    # Gradle puts a library before its dependencies, whatever the order of the declarations.
+    is_wrong = not (isinstance(build, Gradle) and "NOT klamm" in warning)
+    assert (warning in output) == (FRAME in output) == is_wrong
 
 
 def test_the_examples_of_the_guide_run(build):

@@ -40,7 +40,7 @@
     </profile>
   </profiles>
   <properties>
-    <!-- Spring for Apache Kafka 4 has no ZooKeeper mode: -Dwithout=ZooKeeperModeTest -->
+    <!-- Spring for Apache Kafka 4 has no ZooKeeper mode: -Dwithout=ZooKeeper* -->
     <without>nothing</without>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
