@@ -11,7 +11,6 @@ import gc
 import json
 import logging
 import re
-import signal
 import sys
 import threading
 import time
@@ -27,8 +26,8 @@ from klamm.runtime.io_thread import owner_thread
 from klamm.schemas.exact_json import Number, write_exact
 from klamm.server.config import log_levels
 from klamm.system.collector import collector_paused
+from klamm.system.stand_in import StandIn, allow_waiting
 from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread
-from klamm.testing.embedding.stand_in import StandIn
 from klamm.testing.embedding.starting import START_ERRORS, open_to_program, parse_options
 from klamm.testing.embedding.surroundings import NeedsNewProcess, Surroundings
 
@@ -46,8 +45,7 @@ _KEYS: Final[Mapping[str, Mapping[str, type]]] = {
 
 def serve(lines: Iterable[bytes], output: TextIO) -> None:
     """Respond to requests until the input ends or the process is asked to exit. Then stop all clusters."""
-    if sys.platform != "win32":  # if the program ignores SIGCHLD, this process could not wait for its stand-ins
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    allow_waiting()
     clusters = _Clusters(output)
     clusters.send({"version": __version__})
     _warm_up()

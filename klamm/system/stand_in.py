@@ -15,6 +15,12 @@ from klamm.system.calls import SYSTEM
 _SHELL: Final = "/bin/sh"
 
 
+def allow_waiting() -> None:
+    """Let this process wait for stand-ins, even if its parent ignores SIGCHLD. Call this on the main thread."""
+    if sys.platform != "win32":
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+
+
 class StandIn:
     """An idle child process whose id is reported as the `pid` of a cluster's nodes.
 
