@@ -35,7 +35,12 @@ public final class DevServices {
                 return Map.of();
             }
             boolean hasOwnRegistry = config.containsKey(RunCluster.REGISTRY) || config.containsKey(APICURIO);
-            RunCluster.start(port, usesConfluent && !usesApicurio && !hasOwnRegistry);
+            boolean needsRegistry = usesConfluent && !usesApicurio && !hasOwnRegistry;
+            RunCluster.start(port, needsRegistry);
+            if (needsRegistry && System.getProperty("klamm.registry") == null
+                    && !RunCluster.addresses().containsKey(RunCluster.REGISTRY)) {
+                warn("An earlier test profile has started klamm without the Schema Registry. Set klamm.registry=true.");
+            }
             RunCluster.publish(); // so that Quarkus's own build steps start no container
         } else if (!isOn || RunCluster.running() == null
                 || !RunCluster.running().bootstrapServers().equals(config.get(RunCluster.SERVERS))) {
