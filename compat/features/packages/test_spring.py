@@ -198,6 +198,19 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
     assert (warning in output) == (FRAME in output) == is_wrong
 
 
+def test_a_failure_with_the_default_spring_test_is_explained(tmp_path):
+    source = tmp_path / "src/test/java/WebTest.java"
+    source.parent.mkdir(parents=True)
+    source.write_text("""class WebTest { @org.junit.jupiter.api.Test void builds() {
+        org.springframework.test.web.servlet.setup.MockMvcBuilders.standaloneSetup().build(); } }""")
+    web = ["org.springframework:spring-webmvc:7.0.9", "jakarta.servlet:jakarta.servlet-api:6.1.0"]
+    dependencies = [*web, f"{SPRING}:4.1.1", f"{JUPITER}:6.0.3", KLAMM]
+    Maven(tmp_path).declare("", dependencies)
+    assert "Spring 7, but spring-test 6" in maven(tmp_path, "test", "-Dmaven.test.failure.ignore")
+    assert FRAME not in Maven(tmp_path).test("", [*dependencies, f"{SPRING}-test:4.1.1"])
+    assert passed(tmp_path) == 1
+
+
 def test_the_examples_of_the_guide_run(build):
     folder = build.folder / "src/test/java/shop"
     folder.mkdir(parents=True)
