@@ -129,8 +129,8 @@ func executable() (string, error) {
 	if err != nil && named != "" {
 		return "", fmt.Errorf("klamm: KLAMM_EXECUTABLE names no program: %w", err)
 	} else if err != nil {
-		return "", fmt.Errorf("klamm: found no klamm to start: unpack klamm-%s-PLATFORM.zip and add its folder to PATH, "+
-			"install the Python package klamm, or set KLAMM_EXECUTABLE (%w)", Version, err)
+		return "", fmt.Errorf("klamm: found no klamm to start: run `tools/install.py go` of a checkout of klamm and set PATH as "+
+			"it says, unpack klamm-%s-PLATFORM.zip and add its folder to PATH, install the Python package klamm, or set KLAMM_EXECUTABLE (%w)", Version, err)
 	}
 	return program, nil
 }

@@ -52,7 +52,7 @@ class Cluster {
     if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...args })];
     if (name === "reset" || name === "restore") await watcherOf().resetting();
-    const send = (signal) => post(url, name, body, signal);
+    const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     return camelCase(await (isWait(name, body) ? this.#supervisor.guard(send) : send()));
   }
 
@@ -110,7 +110,7 @@ class Cluster {
 
   async records(topic, options) {
     if (typeof options?.where === "function") {
-      return this.#supervisor.guard((signal) => matchingRecords(this, topic, options, signal));
+      return this.#supervisor.guard((signal, timeout = options.timeout) => matchingRecords(this, topic, { ...options, timeout }, signal));
     }
     return (await this.control("records", { topic, ...options })).map((record) => toRecord(record, options?.decode));
   }
@@ -205,6 +205,7 @@ class Cluster {
 
   /** Clears the rules that were added through this object, because they would strike the cluster's other users. */
   async #detach() {
+    this.#supervisor.endWaits();
     for (const id of this.#faultIds) await post(this.#url, "clear", { id }).catch(() => {}); // it may be gone
   }
 }

@@ -11,6 +11,7 @@ const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
 const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER"];
 const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
 const NAME_MAX = 100;
+const LAST_TRY_MS = 100;
 /** Matches the names of options and settings whose values are secrets. */
 const SECRET_NAME = /password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key/i;
 const SECRET_ASSIGNMENT = new RegExp(`((?:${SECRET_NAME.source})[^=]*=).*`, "is");
@@ -21,8 +22,8 @@ class Supervisor {
   #applications = new Set();
   /** The errors that nothing has reported yet, by application. */
   #crashes = new Map();
-  /** For each running wait, the function that ends it with an error. */
-  #waits = new Set();
+  /** For each running wait: the function that ends it with an error, and the function that runs it. */
+  #waits = new Map();
   #isClosed = false;
 
   constructor(cluster) {
@@ -47,7 +48,7 @@ class Supervisor {
 
   crashed(application, error) {
     if (this.#waits.size === 0) this.#crashes.set(application, error);
-    for (const fail of [...this.#waits]) fail(error);
+    for (const fail of [...this.#waits.keys()]) fail(error);
   }
 
   throwCrash(application) {
@@ -55,7 +56,10 @@ class Supervisor {
     if (this.#crashes.delete(application)) throw error;
   }
 
-  /** Calls `wait` with an AbortSignal. If an application has crashed, or crashes meanwhile, rejects with its error. */
+  /**
+   * Calls `wait` with an AbortSignal. If an application has crashed, or crashes meanwhile, rejects with its error.
+   * `wait` must accept a timeout in milliseconds as its second argument.
+   */
   guard(wait) {
     return new Promise((resolve, reject) => {
       for (const application of this.#crashes.keys()) this.throwCrash(application);
@@ -66,9 +70,17 @@ class Supervisor {
         settle(outcome);
       };
       const fail = settled(reject);
-      this.#waits.add(fail);
+      this.#waits.set(fail, wait);
       wait(controller.signal).then(settled(resolve), (error) => fail(this.#explained(error)));
     });
+  }
+
+  /**
+   * Repeats each running wait with a short timeout, so that the report lists it and looks for its causes. Jest and
+   * Vitest give up on a test before a wait's default timeout has passed.
+   */
+  async reportWaits() {
+    await Promise.allSettled([...this.#waits.values()].map((wait) => wait(new AbortController().signal, LAST_TRY_MS)));
   }
 
   /** Adds the last output of the running commands to a timeout, because they may have logged the reason. */
@@ -81,6 +93,11 @@ class Supervisor {
   /** Stops the applications that tests have started. Returns the texts of all failures that nothing has reported. */
   endTest() {
     return this.#stop((application) => application.isOfTest);
+  }
+
+  /** Ends the running waits, because those on an attached cluster would keep the process alive. */
+  endWaits() {
+    for (const fail of [...this.#waits.keys()]) fail(new Error("the wait has failed: the cluster has been stopped"));
   }
 
   /** Stops all applications, and returns their failures like `endTest`. */

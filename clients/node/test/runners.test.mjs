@@ -44,6 +44,7 @@ for (const [name, args] of Object.entries(WITH_GLOBAL_SETUP)) {
     assert.match(output, /4 failed(,| \|) 2 passed/);
     for (const file of ["one", "two"]) {
       assert.match(output, new RegExp(`${file}: 1 record in 1 partition`));
+      assert.match(output, new RegExp(`timed out after 0.1 s: topic ${file} has 1 of 2`));
       assert.match(output, new RegExp(`fault \\d \\(${file}\\) never applied`));
     }
     assert.doesNotMatch(output, /open handle/);
