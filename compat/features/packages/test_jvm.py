@@ -10,12 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from compat.features.packages.jvm_builds import PROJECTS, copy_project, install, maven
 from compat.harness.kafka_jars import ROOT
 from compat.harness.waiting import wait_until
 from klamm import __version__
 
-REPOSITORY = ROOT / ".cache/maven"
-"""The artifacts stay out of the user's own repository."""
 NOBODY = 65534
 
 
@@ -33,25 +32,11 @@ def test_the_version_is_that_of_klamm():
 
 
 @pytest.fixture(scope="module")
-def maven(archive, without_python, tmp_path_factory):
-    """Runs Maven in a copy of a project, and returns that copy and the output."""
-    environ = without_python | {"KLAMM_CACHE": str(tmp_path_factory.mktemp("cache"))}
-
-    def run(source, *arguments):
-        copy = tmp_path_factory.mktemp(source.name)
-        shutil.copytree(source, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
-        command = ["mvn", "-B", "-ntp", f"-Dmaven.repo.local={REPOSITORY}", f"-Dklamm.version={__version__}"]
-        done = subprocess.run([*command, *arguments], cwd=copy, env=environ, capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout[-8000:] + done.stderr[-2000:]
-        return copy, done.stdout
-
-    run(ROOT / "clients/jvm", "install", "-Dmaven.test.skip", f"-Dklamm.archives={archive.parent}")
-    return lambda name, *arguments: run(Path(__file__).parent / "jvm" / name, "test", *arguments)
-
-
-@pytest.fixture(scope="module")
-def plain(maven):
-    return maven("plain")
+def plain(archive, without_python, tmp_path_factory):
+    """A copy of the plain project after its tests have run, and Maven's output."""
+    install(tmp_path_factory.mktemp("jvm"), "core", archive.parent)
+    copy = copy_project(PROJECTS / "plain", tmp_path_factory.mktemp("plain"))
+    return copy, maven(copy, "test", environ=without_python | {"KLAMM_CACHE": str(tmp_path_factory.mktemp("cache"))})
 
 
 @with_archive

@@ -3,47 +3,23 @@
 import os
 import re
 import shutil
-import signal
-import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from compat.features.packages.jvm_builds import PROJECTS, REPOSITORY, install, maven, run
 from compat.harness.kafka_jars import ROOT
 from klamm import __version__
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("mvn"), pytest.mark.timeout(600)]
 
-PROJECTS = Path(__file__).parent / "jvm"
-REPOSITORY = ROOT / ".cache/maven"
 GRADLE_VERSION = "9.3.1"
 BOOTS = ["3.2.12", "3.5.7", "4.0.6", "4.1.0"]
 KLAMM = f"dev.klamm:klamm-spring:{__version__}"
 SPRING = "org.springframework.kafka:spring-kafka"
 JUPITER = "org.junit.jupiter:junit-jupiter"
 FRAME = "*" * 100
-ENVIRON = os.environ | {
-    "KLAMM_EXECUTABLE": str(Path(sys.executable).with_name("klamm")),
-    "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1",
-}
-
-
-def run(folder, *command):
-    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "start_new_session": True}
-    with subprocess.Popen(command, cwd=folder, env=ENVIRON, **options) as process:
-        try:
-            output = process.communicate()[0]
-        except BaseException:  # after a timeout, also stop the JVM that runs the tests
-            os.killpg(process.pid, signal.SIGKILL)
-            raise
-    assert process.returncode == 0, output[-8000:]
-    return output
-
-
-def maven(folder, *arguments):
-    return run(folder, "mvn", "-B", "-ntp", f"-Dmaven.repo.local={REPOSITORY}", *arguments)
 
 
 @dataclass
@@ -124,9 +100,7 @@ def build(request, tmp_path):
 
 @pytest.fixture(scope="module", autouse=True)
 def installed(tmp_path_factory):
-    copy = tmp_path_factory.mktemp("jvm")
-    shutil.copytree(ROOT / "clients/jvm", copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
-    maven(copy, "install", "-pl", "spring", "-am", "-Dmaven.test.skip", "-Dklamm.archives=none")
+    install(tmp_path_factory.mktemp("jvm"), "spring")
 
 
 def passed(folder):
@@ -140,7 +114,7 @@ def passed(folder):
 @pytest.mark.parametrize("boot", BOOTS)
 def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
     shutil.copytree(PROJECTS / "spring", tmp_path, dirs_exist_ok=True)
-    options = [f"-Dboot.version={boot}", f"-Dklamm.version={__version__}"]
+    options = [f"-Dboot.version={boot}"]
     if boot < "4":
         options += ["-Dkafka.group=org.springframework.kafka", "-Dkafka.artifact=spring-kafka"]
     else:
