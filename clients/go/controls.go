@@ -323,10 +323,10 @@ func (c *Cluster) move(ctx context.Context, args Args, to int) (int, error) {
 	return result.Leader, err
 }
 
-// KillNode ends a node as a crash does.
+// KillNode stops a node abruptly, as in a crash.
 func (c *Cluster) KillNode(ctx context.Context, id int) error { return c.node(ctx, id, "kill") }
 
-// StopNode ends a node cleanly.
+// StopNode shuts a node down cleanly.
 func (c *Cluster) StopNode(ctx context.Context, id int) error { return c.node(ctx, id, "stop") }
 
 // StartNode starts a node again.

@@ -13,9 +13,9 @@ type Options struct {
 	Brokers int `json:"brokers,omitempty"`
 	// Controllers is the number of separate controllers. Without them, the brokers are the controllers.
 	Controllers int `json:"controllers,omitempty"`
-	// Topics exist from the start, such as "orders:6".
+	// Topics are created at startup, such as "orders:6".
 	Topics []string `json:"topics,omitempty"`
-	// DeclaredTopics exist from the start too, and can have settings and records.
+	// DeclaredTopics are created at startup too, and can have settings and records.
 	DeclaredTopics []Topic `json:"-"`
 	// Seed names a file with topics, schemas and records for the start.
 	Seed string `json:"seed,omitempty"`

@@ -15,7 +15,7 @@ export interface Options {
   brokers?: number;
   /** Separate controllers. Without them, the brokers are the controllers. */
   controllers?: number;
-  /** Topics that exist from the start, such as "orders:6". */
+  /** Topics to create at startup, such as "orders:6". */
   topics?: readonly string[];
   /** A file with topics, schemas and records for the start. */
   seed?: string;

@@ -8,7 +8,7 @@ const { version } = require("../package.json");
 const { command } = require("./command.js");
 const { sharedProcesses } = require("./shared-process.js");
 const { resolvesWithin } = require("./time.js");
-const { parsed, toJson } = require("./wire.js");
+const { camelCaseText, parsed, toJson } = require("./wire.js");
 
 const STOP_MS = 35_000;
 
@@ -50,7 +50,7 @@ async function inSharedProcess(start, key) {
     if (response.isLate) throw new Error(notReady(timeoutMs));
     if (!shared.version) return undefined;
     // An earlier test may have killed the process, or had other variables.
-    if (isNew || !isUnfit) throw new Error(`klamm did not start: ${response.error ?? "its process has ended unexpectedly"}`);
+    if (isNew || !isUnfit) throw notStarted(response.error ?? "its process has ended unexpectedly");
   }
 }
 
@@ -104,7 +104,7 @@ async function inOwnProcess(start) {
   }
   if (ready.error) {
     await stop();
-    throw new Error(`klamm did not start: ${ready.error}`);
+    throw notStarted(ready.error);
   }
   child.stdout.setTimeout(0);
   for (const handle of [child, child.stdin, child.stdout]) handle.unref();
@@ -137,6 +137,12 @@ function workingDirectory() {
 function isBefore(one, other) {
   const padded = (text) => `${text.match(/\d+/g)?.slice(0, 3).map((number) => number.padStart(9, "0"))}`;
   return padded(one) < padded(other);
+}
+
+/** Names the options as `start` takes them. */
+function notStarted(cause) {
+  const isUnknownOption = /^unknown key '.*'; the keys are brokers,/.test(cause);
+  return new Error(`klamm did not start: ${isUnknownOption ? `${camelCaseText(cause)}, startTimeout, ownProcess` : cause}`);
 }
 
 function notReady(timeoutMs) {

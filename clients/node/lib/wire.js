@@ -107,13 +107,16 @@ function snakeCase(object) {
   return Object.fromEntries(Object.entries(object).map(([key, value]) => [renamed(key), value]));
 }
 
+function camelCaseText(text) {
+  return text.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase());
+}
+
 function camelCase(value) {
   if (Array.isArray(value)) return value.map(camelCase);
   if (typeof value !== "object" || value === null) return value;
-  const renamed = (key) => key.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase());
   return Object.fromEntries(
-    Object.entries(value).map(([key, inner]) => [renamed(key), VERBATIM.has(key) ? inner : camelCase(inner)]),
+    Object.entries(value).map(([key, inner]) => [camelCaseText(key), VERBATIM.has(key) ? inner : camelCase(inner)]),
   );
 }
 
-module.exports = { camelCase, isObject, parsed, toArguments, toJson, toRecord, toSpec, wellFormed };
+module.exports = { camelCase, camelCaseText, isObject, parsed, toArguments, toJson, toRecord, toSpec, wellFormed };

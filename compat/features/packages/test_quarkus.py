@@ -49,6 +49,12 @@ def test_on_demand_a_plain_test_gets_no_cluster(build):
     assert passed(1) in build("test", ON_DEMAND, "-Dtest=PlainTest")
 
 
+def test_a_misspelt_property_gets_a_warning(build):
+    output = build("test", "-Dklamm.topic=orders", "-Dtest=PlainTest")
+    assert passed(1) in output and output.count("klamm: The system property") == 1
+    assert "klamm.topic has no effect" in output
+
+
 @pytest.mark.parametrize("setting", ["", "%test.quarkus.kafka.devservices.enabled=false\n"])
 def test_on_demand_an_application_keeps_its_own_broker(build, setting):
     with Cluster() as own:

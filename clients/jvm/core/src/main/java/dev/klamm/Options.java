@@ -48,7 +48,7 @@ public final class Options {
         return with("controllers", count);
     }
 
-    /** Adds topics that exist from the start, such as "orders:6". */
+    /** Adds topics to create at startup, such as "orders:6". */
     public Options topics(String... topics) {
         return adding("topics", List.of(topics));
     }

@@ -96,7 +96,7 @@ public final class DevServices {
     }
 
     /** Does not use a logger, because Quarkus has not set up its log manager yet. */
-    private static void warn(String text) {
+    static void warn(String text) {
         System.err.println("klamm: " + text);
     }
 }

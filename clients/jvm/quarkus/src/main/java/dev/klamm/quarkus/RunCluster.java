@@ -6,6 +6,7 @@ import dev.klamm.Service;
 import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.regex.Pattern;
 
 /** The one cluster of a run of JUnit, and the system properties that name it. */
 final class RunCluster {
@@ -13,6 +14,9 @@ final class RunCluster {
     static final String REGISTRY = "mp.messaging.connector.smallrye-kafka.schema.registry.url";
     static final String CONTROL = "klamm.control";
     private static final String SETTING = "klamm.setting.";
+    /** A build may pass klamm.version to select the dependency. */
+    private static final Pattern KNOWN = Pattern.compile(
+            "klamm\\.(start|brokers|topics|seed|registry|setting\\..+|control|version)");
 
     private static final Map<String, String> ADDRESSES = new HashMap<>();
     private static Klamm klamm;
@@ -105,6 +109,10 @@ final class RunCluster {
         Options options = new Options();
         for (String name : System.getProperties().stringPropertyNames()) {
             String value = System.getProperty(name);
+            if (name.startsWith("klamm.") && !KNOWN.matcher(name).matches()) {
+                DevServices.warn("The system property " + name + " has no effect. The properties are klamm.start, "
+                        + "klamm.brokers, klamm.topics, klamm.seed, klamm.registry and klamm.setting.NAME.");
+            }
             options = switch (name) {
                 case "klamm.brokers" -> options.brokers(number(name, value));
                 case "klamm.topics" -> options.topics(value.strip().split("\\s*,\\s*"));
