@@ -28,14 +28,16 @@ defaults:
 jobs:
   build:
     runs-on: ubuntu-latest
-    container: debian:12
+    container:
+      image: debian:12
+      options: --privileged # a test mounts a home with noexec
     timeout-minutes: 120
     env:
       KLAMM_INSTALL_SYSTEM_PACKAGES: "1"
     steps:
       - run: >-
           apt-get update && apt-get install -y
-          bzip2 ca-certificates curl default-jdk-headless gcc git make maven python3-dev python3-venv unzip
+          bzip2 ca-certificates curl default-jdk-headless gcc git gnupg make maven procps python3-dev python3-venv unzip
       - uses: actions/checkout@v5
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-go@v6

@@ -102,7 +102,7 @@ func startInSharedProcess(ctx context.Context, program string, spec []byte) (rea
 		case err != nil:
 			return ready{}, nil, fmt.Errorf("klamm did not start: %w", err)
 		}
-		return ready{}, nil, fmt.Errorf("klamm did not start: %s", result.Error)
+		return ready{}, nil, notStarted(result.Error)
 	}
 }
 

@@ -102,7 +102,7 @@ def test_concurrent_starts_get_their_own_data_warnings_and_errors():
             assert plain["warnings"] == [] and values(plain["ready"], "t") == [f"of {n}"]
             assert warnings_in_report(plain["ready"]) == []
             assert len(warned["warnings"]) == 1 and "zookeeper.connect" in warned["warnings"][0]
-            assert failed["error"].startswith(f"no.such.setting{n + 2}: unknown")
+            assert f"no.such.setting{n + 2}" in failed["error"]
 
 
 @on_linux

@@ -12,6 +12,7 @@ const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SE
 const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
 const NAME_MAX = 100;
 const LAST_TRY_MS = 100;
+const LAST_TRY_LIMIT_MS = 5000; // the test's own predicate can be what is stuck
 /** Matches the names of options and settings whose values are secrets. */
 const SECRET_NAME = /password|passphrase|secret|jaas|credential|private|token|keystore\.key|api\.?key/i;
 const SECRET_ASSIGNMENT = new RegExp(`((?:${SECRET_NAME.source})[^=]*=).*`, "is");
@@ -76,11 +77,15 @@ class Supervisor {
   }
 
   /**
-   * Repeats each running wait with a short timeout, so that the report lists it and looks for its causes. Jest and
-   * Vitest give up on a test before a wait's default timeout has passed.
+   * Repeats each running wait on that cluster with a short timeout, so that the report lists it and looks for its
+   * causes. Jest and Vitest give up on a test before a wait's default timeout has passed.
    */
-  async reportWaits() {
-    await Promise.allSettled([...this.#waits.values()].map((wait) => wait(new AbortController().signal, LAST_TRY_MS)));
+  async reportWaits(controlUrl) {
+    if (this.#cluster.controlUrl !== controlUrl) return;
+    const controller = new AbortController();
+    const tries = [...this.#waits.values()].map((wait) => wait(controller.signal, LAST_TRY_MS));
+    await resolvesWithin(Promise.allSettled(tries), LAST_TRY_LIMIT_MS);
+    controller.abort();
   }
 
   /** Adds the last output of the running commands to a timeout, because they may have logged the reason. */

@@ -140,7 +140,8 @@ function isBefore(one, other) {
 }
 
 /** Names the options as `start` takes them. */
-function notStarted(cause) {
+function notStarted(error) {
+  const cause = error.replace(/^the cluster did not start: /, "");
   const isUnknownOption = /^unknown key '.*'; the keys are brokers,/.test(cause);
   return new Error(`klamm did not start: ${isUnknownOption ? `${camelCaseText(cause)}, startTimeout, ownProcess` : cause}`);
 }

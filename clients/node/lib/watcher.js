@@ -39,10 +39,10 @@ class Watcher {
     const tests = [...this.#tests];
     this.#clusters.delete(cluster);
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
-    for (const test of tests) if (!passed.includes(test)) await addReport(test, cluster, supervisor);
+    for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
     const failures = [...(await this.#check((rule) => rule.cluster === cluster)), ...(await supervisor.close())];
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
-    for (const test of passed) await addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
+    for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
     tests[0].failures.push(...failures);
     return [];
@@ -73,13 +73,23 @@ class Watcher {
   async #settle(test, outcome, isLast) {
     const addReports = async () => {
       if (outcome === "skipped" || (outcome === "passed" && test.failures.length === 0)) return;
-      for (const [cluster, supervisor] of [...this.#clusters]) await addReport(test, cluster, supervisor);
+      for (const [cluster, supervisor] of [...this.#clusters]) await this.#addReport(test, cluster, supervisor);
     };
     if (isLast) test.failures.push(...(await this.#check((rule) => rule.isOfTest)));
     await addReports(); // while the applications are still in their groups
     if (!isLast) return;
     for (const supervisor of [...this.#clusters.values()]) test.failures.push(...(await supervisor.endTest()));
     await addReports();
+  }
+
+  /** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
+  async #addReport(test, cluster, supervisor, timeout) {
+    if (test.reports.has(cluster.controlUrl)) return;
+    if (test.outcome() === "failed") {
+      await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
+    }
+    const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
+    test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
   }
 
   async #check(isDue) {
@@ -94,14 +104,6 @@ class Watcher {
     }
     return failures;
   }
-}
-
-/** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
-async function addReport(test, cluster, supervisor, timeout) {
-  if (test.reports.has(cluster.controlUrl)) return;
-  if (test.outcome() === "failed") await supervisor.reportWaits();
-  const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));
-  test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
 }
 
 /** It is global, as runners load modules several times. */

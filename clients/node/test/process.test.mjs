@@ -71,6 +71,7 @@ test("a start that fails names the cause", async (t) => {
   assert.match(await failure(script("#!/bin/sh\nread a; read b"), { startTimeout: 50 }), /not ready after 50 ms/);
   assert.match(await failure(script("#!/absent\n")), /cannot run .*own/);
   assert.match(await failure(process.env, { broker: 3 }), /klamm did not start: unknown key 'broker'/);
+  assert.match(await failure(process.env, { settings: { "no.such": 1 } }), /klamm did not start: no\.such: unknown/);
   assert.match(await failure(process.env, { startTimout: 5 }), /unknown key 'startTimout'.* dataDir, .* startTimeout/);
 });
 

@@ -48,6 +48,12 @@ def copy_project(source: Path, folder: Path) -> Path:
 
 
 def install(folder: Path, module: str, archives: Path | str = "none") -> None:
-    """Build a module of clients/jvm and its dependencies in `folder`, and install them in `REPOSITORY`."""
+    """Build a module of clients/jvm and its dependencies in `folder`, and install them in `REPOSITORY`.
+
+    If the variable KLAMM_ARCHIVES names a release's directory, this installs that release's jars instead.
+    """
+    if (release := os.environ.get("KLAMM_ARCHIVES")) and Path(release, "maven").is_dir():
+        shutil.copytree(Path(release, "maven"), REPOSITORY, dirs_exist_ok=True)
+        return
     copy_project(ROOT / "clients/jvm", folder)
     maven(folder, "install", "-pl", module, "-am", "-Dmaven.test.skip", f"-Dklamm.archives={archives}")

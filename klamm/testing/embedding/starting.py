@@ -14,11 +14,6 @@ START_ERRORS: Final = (ValueError, RecursionError, ClusterError, OSError)
 """The exceptions that invalid options and failed startups raise."""
 
 
-def cause_of(error: BaseException) -> str:
-    """Return the text of one of `START_ERRORS`. The caller's own message already says that klamm did not start."""
-    return str(error).removeprefix("the cluster did not start: ")
-
-
 def parse_options(text: str | bytes) -> ClusterSpec:
     """Parse cluster options, and add the defaults for tests: data in memory and free ports. Raises ValueError."""
     spec = ClusterSpec.from_json(text)

@@ -6,9 +6,8 @@ const servingProcess = require("../serving-process.js");
 
 module.exports = (name) => {
   test("fails with a report", async () => {
+    await (await attach()).produce(name, "tea");
     const cluster = await attach();
-    await cluster.produce(name, "tea");
-    await attach();
     cluster.records(name, { count: 2, timeout: "1h" }).catch(() => {}); // as if the runner had timed the test out
     throw new Error("on purpose");
   });
