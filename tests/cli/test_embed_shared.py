@@ -2,7 +2,6 @@
 
 import json
 import os
-import select
 import signal
 import socket
 import ssl
@@ -11,7 +10,7 @@ import sys
 import threading
 import urllib.error
 import urllib.request
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -111,7 +110,9 @@ def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
     def responds(cluster, timeout_s):
         with connect(cluster) as connection:
             connection.sendall(API_VERSIONS)
-            return bool(select.select([connection], [], [], timeout_s)[0])
+            connection.settimeout(timeout_s)
+            with suppress(TimeoutError):
+                return connection.recv(1)
 
     def is_closed(cluster):
         try:

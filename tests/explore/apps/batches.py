@@ -14,7 +14,7 @@ is_job, stopping = "job" in sys.argv, threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 config = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 consumer = Consumer(config | {"group.id": "batches", "auto.offset.reset": "earliest", "enable.auto.commit": False})
-producer = Producer(config | {"linger.ms": 1000})
+producer = Producer(config)
 consumer.subscribe(["orders"])
 while not stopping.is_set():
     batch, errors = [], []
@@ -25,7 +25,9 @@ while not stopping.is_set():
         producer.produce(
             "invoices", record.value(), partition=0, on_delivery=lambda error, _, errors=errors: errors.append(error)
         )
-    producer.flush()
+        producer.flush()  # librdkafka may split a batch, and a write after a refused one would later be a duplicate
+        if any(errors):
+            break
     if batch and not any(errors):
         consumer.commit(asynchronous=False)
     if is_job or any(errors):
