@@ -13,6 +13,7 @@
   <properties>
     <jupiter.version>6.0.3</jupiter.version>
     <spring-kafka.version>4.1.1</spring-kafka.version>
+    <spring-kafka-test.versions>[3.1.0,${spring-kafka.version}]</spring-kafka-test.versions>
   </properties>
 
   <dependencies>
@@ -28,7 +29,7 @@
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka-test</artifactId>
-      <version>[3.1.0,${spring-kafka.version}]</version>
+      <version>${spring-kafka-test.versions}</version>
       <exclusions>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId></exclusion>
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-metadata</artifactId></exclusion>
@@ -52,51 +53,14 @@
     </dependency>
   </dependencies>
 
-  <!--
-    Gradle does not activate this profile. In Maven, a version that the project declares or manages always wins. The
-    versions here are for a project that has none, and must work with Spring 6 and 7, and with JUnit 5 and 6.
-  -->
+  <!-- Gradle does not activate this profile. In Maven, a version that the project declares or manages always wins. -->
   <profiles>
     <profile>
       <id>maven</id>
       <activation><property><name>maven.version</name></property></activation>
-      <dependencies>
-        <!-- No launcher works with both JUnit 5 and 6. Surefire and IDEs add the one that fits. -->
-        <dependency>
-          <groupId>org.springframework.kafka</groupId>
-          <artifactId>spring-kafka-test</artifactId>
-          <version>${spring-kafka.version}</version>
-          <exclusions>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId></exclusion>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-metadata</artifactId></exclusion>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-server</artifactId></exclusion>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-server-common</artifactId></exclusion>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-runtime</artifactId></exclusion>
-            <exclusion><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId></exclusion>
-            <exclusion><groupId>org.junit.platform</groupId><artifactId>junit-platform-launcher</artifactId></exclusion>
-            <exclusion><groupId>org.springframework</groupId><artifactId>spring-test</artifactId></exclusion>
-          </exclusions>
-        </dependency>
-        <!--
-          This adds only spring-test 6.2, because version 7 needs Spring 7 and JUnit 6. As a direct dependency,
-          spring-test would be as near as the one of the project's spring-kafka-test, and would replace it.
-        -->
-        <dependency>
-          <groupId>org.springframework.kafka</groupId>
-          <artifactId>spring-kafka-test</artifactId>
-          <version>3.3.10</version>
-          <type>pom</type>
-          <exclusions>
-            <exclusion><groupId>org.apache.kafka</groupId><artifactId>*</artifactId></exclusion>
-            <exclusion><groupId>org.apache.zookeeper</groupId><artifactId>*</artifactId></exclusion>
-            <exclusion><groupId>org.junit.jupiter</groupId><artifactId>*</artifactId></exclusion>
-            <exclusion><groupId>org.junit.platform</groupId><artifactId>*</artifactId></exclusion>
-            <exclusion><groupId>org.springframework</groupId><artifactId>spring-context</artifactId></exclusion>
-            <exclusion><groupId>org.springframework</groupId><artifactId>spring-core</artifactId></exclusion>
-            <exclusion><groupId>org.springframework.retry</groupId><artifactId>*</artifactId></exclusion>
-          </exclusions>
-        </dependency>
-      </dependencies>
+      <properties>
+        <spring-kafka-test.versions>${spring-kafka.version}</spring-kafka-test.versions>
+      </properties>
     </profile>
   </profiles>
 </project>

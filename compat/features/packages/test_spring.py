@@ -131,14 +131,18 @@ def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
     assert ("klamm: ignored: " in output) == (broker == "klamm") and FRAME not in output
 
 
-@pytest.mark.parametrize(("version", "junit"), [("4.1.1", "6.0.3"), ("4.0.5", "6.0.3"), ("3.3.10", "5.11.4")])
-def test_without_boot_klamm_replaces_spring_kafka_test(build, version, junit):
+@pytest.mark.parametrize(
+    ("version", "junit", "keeps_test_library"),
+    [("4.1.1", "6.0.3", False), ("4.0.5", "6.0.3", False), ("3.3.10", "5.11.4", True)],
+)
+def test_a_project_without_boot_runs_on_klamm(build, version, junit, keeps_test_library):
     shutil.copytree(PROJECTS / "spring-without-boot", build.folder, dirs_exist_ok=True)
-    output = build.test("", [f"{SPRING}:{version}", f"{JUPITER}:{junit}", KLAMM])
+    kept = [f"{SPRING}-test:{version}"] * keeps_test_library
+    output = build.test("", [f"{SPRING}:{version}", f"{JUPITER}:{junit}", KLAMM, *kept])
     assert passed(build.folder) == 3
     # Gradle upgrades kafka-clients to the version of spring-kafka-test 4.1.
-    is_mixed = version < ("4.1" if isinstance(build, Gradle) else "4")
-    assert (f"spring-kafka {version[:3]}, but spring-kafka-test 4.1" in output) == (FRAME in output) == is_mixed
+    is_mixed = version.startswith("4.0") and isinstance(build, Gradle)
+    assert ("spring-kafka 4.0, but spring-kafka-test 4.1" in output) == (FRAME in output) == is_mixed
 
 
 @pytest.mark.parametrize(
@@ -172,17 +176,15 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
     assert (warning in output) == (FRAME in output) == is_wrong
 
 
-def test_a_failure_with_the_default_spring_test_is_explained(tmp_path):
-    source = tmp_path / "src/test/java/WebTest.java"
+def test_the_libraries_of_spring_kafka_test_need_no_declaration(build):
+    source = build.folder / "src/test/java/WebTest.java"
     source.parent.mkdir(parents=True)
     source.write_text("""class WebTest { @org.junit.jupiter.api.Test void builds() {
+        org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder.request();
         org.springframework.test.web.servlet.setup.MockMvcBuilders.standaloneSetup().build(); } }""")
     web = ["org.springframework:spring-webmvc:7.0.9", "jakarta.servlet:jakarta.servlet-api:6.1.0"]
-    dependencies = [*web, f"{SPRING}:4.1.1", f"{JUPITER}:6.0.3", KLAMM]
-    Maven(tmp_path).declare("", dependencies)
-    assert "Spring 7, but spring-test 6" in maven(tmp_path, "test", "-Dmaven.test.failure.ignore")
-    assert FRAME not in Maven(tmp_path).test("", [*dependencies, f"{SPRING}-test:4.1.1"])
-    assert passed(tmp_path) == 1
+    output = build.test("", [*web, f"{SPRING}:4.1.1", f"{JUPITER}:6.0.3", KLAMM])
+    assert passed(build.folder) == 1 and FRAME not in output
 
 
 def test_the_examples_of_the_guide_run(build):

@@ -1,23 +1,16 @@
 package dev.klamm.spring;
 
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.stream.Stream;
-import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.launcher.LauncherSession;
 import org.junit.platform.launcher.LauncherSessionListener;
-import org.junit.platform.launcher.TestExecutionListener;
-import org.junit.platform.launcher.TestIdentifier;
 
 /**
  * Warns before the first test if the class path keeps klamm from replacing Spring's broker. It looks up Spring's
  * classes by name, because it must work with versions that the rest of this artifact does not support.
  */
-public final class ClassPathCheck implements LauncherSessionListener, TestExecutionListener {
+public final class ClassPathCheck implements LauncherSessionListener {
     private static final AtomicBoolean HAS_RUN = new AtomicBoolean();
-    private static final AtomicBoolean HAS_EXPLAINED = new AtomicBoolean();
-    private static final int MAX_CAUSES = 20;
     private static final String TEST_PACKAGE = "org.springframework.kafka.test.";
 
     @Override
@@ -27,25 +20,13 @@ public final class ClassPathCheck implements LauncherSessionListener, TestExecut
         }
     }
 
-    /** Most of spring-test 6 works with Spring 7, so that mix is only reported if a class or method is missing. */
-    @Override
-    public void executionFinished(TestIdentifier test, TestExecutionResult result) {
-        boolean isLinkageError = Stream.iterate(result.getThrowable().orElse(null), Objects::nonNull,
-                Throwable::getCause).limit(MAX_CAUSES).anyMatch(LinkageError.class::isInstance);
-        if (isLinkageError && releaseOf("org.springframework.test.context.TestContext").startsWith("6.")
-                && releaseOf("org.springframework.core.Ordered").startsWith("7.") && !HAS_EXPLAINED.getAndSet(true)) {
-            Warnings.printLoudly("this project has Spring 7, but spring-test 6, which klamm-spring adds by default. "
-                    + "Declare spring-kafka-test after klamm-spring, with the version of spring-kafka.");
-        }
-    }
-
     private static Optional<String> problem() {
         Optional<Class<?>> broker = find(TEST_PACKAGE + "EmbeddedKafkaBroker");
         if (broker.isEmpty()) {
             return Optional.of("spring-kafka-test is not on the class path. klamm-spring needs it: do not exclude it.");
         }
         String test = release(broker.get());
-        String main = releaseOf("org.springframework.kafka.KafkaException");
+        String main = find("org.springframework.kafka.KafkaException").map(ClassPathCheck::release).orElse("");
         if (!broker.get().isInterface() || main.matches("[12]\\..*|3\\.0")) {
             return Optional.of("klamm-spring needs Spring for Apache Kafka 3.1 (Spring Boot 3.2) or later, but this "
                     + "project has " + (main.isEmpty() ? test : main) + ". Upgrade, or go back to spring-kafka-test "
@@ -76,10 +57,6 @@ public final class ClassPathCheck implements LauncherSessionListener, TestExecut
         } catch (ClassNotFoundException | LinkageError missing) {
             return Optional.empty();
         }
-    }
-
-    private static String releaseOf(String className) {
-        return find(className).map(ClassPathCheck::release).orElse("");
     }
 
     /** Returns the release of a class's jar, such as "3.3", or "" if it is unknown. */

@@ -48,7 +48,7 @@ final class Layout {
                 .toList();
         clientListener = isKraft && names.contains(EXTERNAL) ? EXTERNAL
                 : names.contains(PLAINTEXT) || names.isEmpty() ? PLAINTEXT : names.get(0);
-        // In ZooKeeper mode, Spring refuses KRaft's listeners without a protocol map, but klamm has always taken them.
+        // In ZooKeeper mode, Spring refuses KRaft's listeners without a protocol map. klamm accepts them.
         if (names.contains(EXTERNAL) && (isKraft || !settings.containsKey(PROTOCOL_MAP))) {
             addKraftListenerSettings(names);
         }
