@@ -7,12 +7,14 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from typing import Final
 
 from klamm.system.calls import SYSTEM
 
 _SHELL: Final = "/bin/sh"
+_POLL_S: Final = 0.005
 
 
 def allow_waiting() -> None:
@@ -32,29 +34,55 @@ class StandIn:
         has_shell = os.name == "posix" and os.path.exists(_SHELL)  # a shell starts ten times faster than Python
         command = [_SHELL, "-c", "read -r klamm || :"] if has_shell else [sys.executable, "-IS", "-c", "open(0).read()"]
         null, root = subprocess.DEVNULL, os.path.abspath(os.sep)  # a paused orphan must not hold the test's pipes
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd=root)
+        flags = getattr(subprocess, "CREATE_NO_WINDOW", 0)
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=null, stderr=null, cwd=root, creationflags=flags
+        )
         self.pid = self._process.pid
+        self._exit_code: int | None = None
         self._is_paused = self._is_ending = False
 
     @property
     def has_crashed(self) -> bool:
         """Whether the process has been killed in a way that leaves a broker no time to shut down, as by SIGKILL."""
         clean = (0, *(-number for number in (signal.SIGINT, *SYSTEM.STOP_SIGNALS)))
-        return self._process.returncode not in (None, *clean)
+        return self._exit_code not in (None, *clean)
 
     def pauses(self) -> Iterator[bool]:
-        """Yield True when a signal pauses the process, and False when it continues. Return when it has exited."""
+        """Yield True when a signal pauses the process, and False when it continues. Return when it has exited.
+
+        Where possible, the process id stays in use until `close`. A test that waits for the id to disappear then also
+        waits for the cluster's ports and files.
+        """
         if sys.platform == "win32":
-            self._process.wait()
+            self._exit_code = self._process.wait()
             return
-        while self._process.returncode is None:
-            _, status = os.waitpid(self.pid, os.WUNTRACED | os.WCONTINUED)
-            self._is_paused = os.WIFSTOPPED(status)
-            if self._is_paused or os.WIFCONTINUED(status):
+        while self._exit_code is None:
+            # A wait on macOS does not return when the process continues, so a paused process is polled.
+            if not self._await_change(os.WNOHANG if self._is_paused else 0):
+                time.sleep(_POLL_S)
+            elif self._exit_code is None:
                 self._continue_if_ending()
                 yield self._is_paused
-            else:
-                self._process.returncode = os.waitstatus_to_exitcode(status)
+
+    if sys.platform != "win32":
+
+        def _await_change(self, options: int) -> bool:
+            """Wait until the process pauses, continues or exits. Return False if `os.WNOHANG` has ended the wait."""
+            if waitid := getattr(os, "waitid", None):  # macOS has it since Python 3.13
+                change = waitid(os.P_PID, self.pid, os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOWAIT | options)
+                if change is None:
+                    return False
+                if change.si_code not in (os.CLD_STOPPED, os.CLD_CONTINUED):
+                    self._exit_code = change.si_status if change.si_code == os.CLD_EXITED else -change.si_status
+                    return True
+            pid, status = os.waitpid(self.pid, os.WUNTRACED | os.WCONTINUED | options)
+            if pid == 0:
+                return False
+            self._is_paused = os.WIFSTOPPED(status)
+            if not self._is_paused and not os.WIFCONTINUED(status):
+                self._exit_code = self._process.returncode = os.waitstatus_to_exitcode(status)
+            return True
 
     def end(self) -> None:
         """Make the process exit, without waiting for that. Any thread may call this."""
@@ -68,6 +96,7 @@ class StandIn:
         self.end()
         for _ in self.pauses():
             pass
+        self._process.wait()
 
     def _continue_if_ending(self) -> None:
         if sys.platform != "win32" and self._is_paused and self._is_ending:

@@ -129,7 +129,16 @@ class ClusterThread:
     def block_until(self, event: threading.Event) -> None:
         """Freeze the cluster's event loop until `event` is set, as SIGSTOP freezes a process."""
         assert self._loop is not None
-        self._loop.call_soon_threadsafe(event.wait)
+        self._loop.call_soon_threadsafe(self._block_until, event)
+
+    def _block_until(self, event: threading.Event) -> None:
+        from klamm.server.network.injected_fault import hold_clients
+
+        event.wait()
+        if self._is_killed:  # the kill takes several turns of the loop, which must not serve the waiting requests
+            for node in self._runner.nodes:
+                if isinstance(node, NodeInProcess) and node.is_ready:
+                    hold_clients(node.node.broker)
 
     def nodes(self) -> dict[int, NodeStatus]:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}

@@ -2,15 +2,17 @@
 
 import json
 import os
+import select
 import signal
 import socket
 import ssl
 import subprocess
 import sys
 import threading
+import time
 import urllib.error
 import urllib.request
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -104,15 +106,28 @@ def test_concurrent_starts_get_their_own_data_warnings_and_errors():
             assert f"no.such.setting{n + 2}" in failed["error"]
 
 
+def pause(cluster):
+    """Send SIGSTOP, and return a connection with a request that the cluster has not responded to."""
+
+    def waiting_connection():
+        connection = connect(cluster)
+        connection.sendall(API_VERSIONS)
+        if not select.select([connection], [], [], 0.2)[0]:
+            return connection
+        connection.close()
+        return None
+
+    os.kill(cluster["nodes"][0]["pid"], signal.SIGSTOP)
+    return wait_until(waiting_connection)
+
+
 @on_linux
 @pytest.mark.parametrize("ending", ["SIGKILL", "SIGTERM", "request", "request while paused"])
 def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
-    def responds(cluster, timeout_s):
+    def responds(cluster):
         with connect(cluster) as connection:
             connection.sendall(API_VERSIONS)
-            connection.settimeout(timeout_s)
-            with suppress(TimeoutError):
-                return connection.recv(1)
+            return connection.recv(1)
 
     def is_closed(cluster):
         try:
@@ -122,18 +137,47 @@ def test_a_signal_to_a_node_hits_only_its_cluster(shared, ending):
 
     calm, target = shared.start(), shared.start()
     pid = target["nodes"][0]["pid"]
-    os.kill(pid, signal.SIGSTOP)
-    wait_until(lambda: not responds(target, 0.2))
-    assert responds(calm, 30)
-    if ending != "request while paused":
-        os.kill(pid, signal.SIGCONT)
-        assert responds(target, 30)
+    with pause(target) as waiting:
+        assert responds(calm) and not select.select([waiting], [], [], 0.2)[0]
+        if ending != "request while paused":
+            os.kill(pid, signal.SIGCONT)
+            assert waiting.recv(1)
     if ending.startswith("SIG"):
         os.kill(pid, getattr(signal, ending))
         wait_until(lambda: is_closed(target))
     shared.stop(target)
-    assert is_closed(target) and not Path(f"/proc/{pid}").exists() and responds(calm, 30)
+    assert is_closed(target) and not Path(f"/proc/{pid}").exists() and responds(calm)
     shared.stop(calm)
+
+
+@on_linux
+def test_a_paused_cluster_that_is_killed_writes_nothing_more(shared, tmp_path):
+    cluster = shared.start({"data_dir": str(tmp_path), "topics": ["t"]})
+    producer, errors = Producer({"bootstrap.servers": cluster["bootstrap_servers"], "linger.ms": 0, "log_level": 0}), []
+    producer.produce("t", b"before the pause", on_delivery=lambda error, _: errors.append(error))
+    assert producer.flush(30) == 0
+    with pause(cluster):
+        producer.produce("t", b"in the pause", on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(0.2) == 1
+        os.kill(cluster["nodes"][0]["pid"], signal.SIGKILL)
+        shared.stop(cluster)
+    producer.poll(0)
+    stored = b"".join(path.read_bytes() for path in tmp_path.rglob("*.log"))
+    assert errors == [None] and b"before the pause" in stored and b"in the pause" not in stored
+    producer.purge()
+
+
+@on_linux
+@pytest.mark.parametrize("ending", ["SIGKILL", "SIGTERM"])
+def test_the_data_directory_is_free_when_the_process_id_is_gone(shared, tmp_path, ending):
+    first = shared.start({"data_dir": str(tmp_path), "topics": ["t:20"]})
+    pid = first["nodes"][0]["pid"]
+    os.kill(pid, getattr(signal, ending))
+    deadline = time.monotonic() + 30
+    while Path(f"/proc/{pid}").exists():  # without a pause, in which the shutdown could finish
+        assert time.monotonic() < deadline
+    shared.stop(shared.start({"data_dir": str(tmp_path)}))
+    shared.stop(first)
 
 
 @on_linux

@@ -145,8 +145,10 @@ class _Cluster:
         if self._stand_in.has_crashed or not self._has_files:  # only files gain from a controlled shutdown
             self.host.begin_kill()
         running.set()
-        self._stand_in.close()
-        self.host.stop()
+        try:
+            self.host.stop()
+        finally:
+            self._stand_in.close()
         self.stopping.wait()  # after a signal, the id stays in use until the stop request
 
     def _begin(self, host: ClusterThread) -> None:
