@@ -9,6 +9,7 @@ public final class Clusters {
     }
 
     public static void main(String[] arguments) throws IOException {
+        Klamm.keepProcess();
         for (int count : List.of(1, Integer.parseInt(arguments[0]))) {
             List<Double> readyMs = new ArrayList<>();
             while (readyMs.size() < count) {

@@ -12,7 +12,7 @@ import java.util.function.Supplier;
 
 /**
  * A Kafka-compatible cluster in a child process. It ends with {@link #close}, or with this JVM, even if that is killed.
- * One child process serves all clusters of this JVM.
+ * Clusters that run at the same time share one child process; see {@link #keepProcess}.
  *
  * <pre>{@code
  * try (Klamm klamm = Klamm.start(new Options().topics("orders:3"))) {
@@ -51,6 +51,14 @@ public class Klamm extends Controls implements AutoCloseable {
         Klamm klamm = new Klamm(options);
         klamm.launch();
         return klamm;
+    }
+
+    /**
+     * Keeps the child process when its last cluster closes, so that the next cluster starts within milliseconds.
+     * Returns the function that ends this. Without a call of that function, the process stays until this JVM exits.
+     */
+    public static Runnable keepProcess() {
+        return SharedProcess.keep();
     }
 
     /** Attaches to the cluster whose control URL is in the variable KLAMM_CONTROL. */

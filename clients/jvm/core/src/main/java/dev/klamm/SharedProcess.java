@@ -6,6 +6,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -16,7 +17,8 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.TimeoutException;
 
 /**
- * The process of `klamm embed --shared`, which serves many clusters. It ends with this JVM.
+ * The process of `klamm embed --shared`, which serves many clusters. It ends with its last cluster, unless it is kept,
+ * and at the latest with this JVM.
  *
  * <p>A JVM cannot change its working directory or its environment, so the requests do not name them.
  */
@@ -27,8 +29,10 @@ final class SharedProcess {
     /** The commands that lack --shared. */
     private static final Set<List<String>> OLDER = ConcurrentHashMap.newKeySet();
 
-    /** The process that gets the new clusters. The class's lock guards it, and each process's users. */
+    /** The process that gets the new clusters. The class's lock guards it, KEEPERS and each process's users. */
     private static SharedProcess current;
+    /** While there are any, the current process stays without clusters. */
+    private static final Set<Object> KEEPERS = new HashSet<>();
 
     private final List<String> command;
     private final Process process;
@@ -138,17 +142,31 @@ final class SharedProcess {
     /** Ends a use of the process. With {@code isUnfit}, later clusters get a new process. */
     private void release(boolean isUnfit) {
         synchronized (SharedProcess.class) {
-            if (isUnfit && current == this) {
+            users--;
+            if (current == this && (isUnfit || users == 0 && KEEPERS.isEmpty())) {
                 current = null;
             }
-            if (--users == 0 && current != this) {
+            if (users == 0 && current != this) {
                 Child.kill(process);
             }
         }
     }
 
+    /** See {@link Klamm#keepProcess}. */
+    static synchronized Runnable keep() {
+        Object keeper = new Object();
+        KEEPERS.add(keeper);
+        return () -> {
+            synchronized (SharedProcess.class) {
+                if (KEEPERS.remove(keeper) && KEEPERS.isEmpty() && current != null && current.users == 0) {
+                    retireCurrent();
+                }
+            }
+        };
+    }
+
     /** Keeps new clusters away from the current process, and ends it once it has none. */
-    static synchronized void retireCurrent() {
+    private static synchronized void retireCurrent() {
         if (current != null) {
             current.users++;
             current.release(true);

@@ -18,7 +18,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.stream.IntStream;
-import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.DisabledOnOs;
 import org.junit.jupiter.api.condition.OS;
@@ -27,9 +27,11 @@ import org.junit.jupiter.api.condition.OS;
 class SharedProcessTest {
     private static final List<String> KLAMM = Executable.command(System.getenv());
 
-    @AfterAll
-    static void endTheProcess() {
-        SharedProcess.retireCurrent();
+    private final Runnable endKeeping = Klamm.keepProcess();
+
+    @AfterEach
+    void endTheProcess() {
+        endKeeping.run();
     }
 
     /** Returns the process that serves a running cluster. In a shared process, that is the stand-in's parent. */
@@ -86,6 +88,19 @@ class SharedProcessTest {
         Options outdated = new Options().setting("zookeeper.connect", "zk:1");
         assertTrue(standardError(() -> assertEquals(first, pidOfNew(KLAMM, outdated, Map.of()))).contains("zookeeper"));
         assertNotEquals(first, pidOfNew(KLAMM, new Options(), Map.of("KLAMM_OWN_PROCESS", "1")));
+    }
+
+    @Test
+    void aProcessThatIsNotKeptEndsWithItsLastCluster() {
+        Runnable endSecondKeeping = Klamm.keepProcess();
+        long kept = pidOfNew(KLAMM);
+        endSecondKeeping.run();
+        endSecondKeeping.run();
+        Host last = SharedProcess.start(KLAMM, new Options(), Map.of());
+        endKeeping.run();
+        assertEquals(List.of(kept, kept), List.of(pid(last), pidOfNew(KLAMM)));
+        last.stop();
+        assertEquals(List.of(), ProcessHandle.current().children().toList());
     }
 
     @Test
@@ -151,6 +166,7 @@ class SharedProcessTest {
     /** A test's JVM that exits while all threads of the common pool are busy, for example with poll loops. */
     static final class Busy {
         public static void main(String[] arguments) {
+            Klamm.keepProcess();
             Klamm.start().close();
             for (int number = 0; number < 2; number++) {
                 CompletableFuture.runAsync(new Semaphore(0)::acquireUninterruptibly);

@@ -27,7 +27,6 @@ class StartTest {
     private static void assertFails(String part, Runnable start) {
         String message = assertThrows(KlammException.class, start::run).getMessage();
         assertTrue(message.contains(part), message);
-        SharedProcess.retireCurrent();
         assertEquals(List.of(), ProcessHandle.current().children().toList());
     }
 
@@ -54,7 +53,6 @@ class StartTest {
             klamm.run(Command.of("sleep", "300")); // it ends with the cluster
             assertThrows(IllegalStateException.class, () -> klamm.url(Service.REST));
         }
-        SharedProcess.retireCurrent();
         assertEquals(List.of(), ProcessHandle.current().children().toList());
         assertThrows(IllegalStateException.class, klamm::bootstrapServers);
     }

@@ -119,6 +119,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     public synchronized void beforeEach(ExtensionContext context) {
         Scope scope = new Scope(context);
         if (scopes.isEmpty()) {
+            KeptProcess.untilTheClassEnds(context);
             launch();
         }
         scopes.add(scope);

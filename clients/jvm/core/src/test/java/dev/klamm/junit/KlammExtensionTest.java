@@ -56,12 +56,15 @@ class KlammExtensionTest {
     }
 
     static class PerTest {
+        static final Set<ProcessHandle> PROCESSES = new HashSet<>();
+
         @RegisterExtension
         KlammExtension klamm = new KlammExtension();
 
         @Test
         void one() {
             CLUSTERS.add(klamm.clusterId());
+            ProcessHandle.current().children().forEach(PROCESSES::add);
         }
 
         @Test
@@ -71,9 +74,10 @@ class KlammExtensionTest {
     }
 
     @Test
-    void eachTestHasItsCluster() {
+    void eachTestHasItsClusterInAProcessThatEndsWithTheClass() {
         assertEquals(new Run(List.of(), ""), run(PerTest.class));
         assertEquals(2, CLUSTERS.size());
+        assertEquals(List.of(false), PerTest.PROCESSES.stream().map(ProcessHandle::isAlive).toList());
     }
 
     @ExtendWith(KlammExtension.class)
