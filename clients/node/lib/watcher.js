@@ -85,7 +85,8 @@ class Watcher {
   /** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
   async #addReport(test, cluster, supervisor, timeout) {
     if (test.reports.has(cluster.controlUrl)) return;
-    if (test.outcome() === "failed") {
+    const isAlone = [...this.#tests].every((other) => other === test); // or the running waits may be another test's
+    if (test.outcome() === "failed" && isAlone) {
       await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
     }
     const { text } = await cluster.control("report", { since: test.since, timeout }).catch((error) => ({ text: error.message }));

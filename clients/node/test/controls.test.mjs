@@ -94,5 +94,7 @@ test("stop ends the process, and fails once for a rule that never applied", asyn
   await assert.rejects(cluster.stop(), /^Error: fault 3 .*EndTxn.* never applied/);
   await cluster[Symbol.asyncDispose]();
   assert.throws(() => process.kill(cluster.nodes[0].pid, 0), { code: "ESRCH" });
+  const [host, port] = cluster.brokers[0].split(":");
+  await assert.rejects(once(net.connect(Number(port), host), "connect"), { code: "ECONNREFUSED" });
   await assert.rejects(cluster.report(), /the cluster has been stopped/);
 });
