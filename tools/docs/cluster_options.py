@@ -57,7 +57,7 @@ _DESCRIPTIONS: Final = {
         "port": "The first broker's port, or 0 for free ports. The default is 9092 for `klamm start`, and 0 for a "
         "test cluster.",
         "first_node_id": "The first broker's id. The default is 1. This option, `listeners` and `skip_unsupported` "
-        "exist for [`@EmbeddedKafka`](../guides/spring.md), so Python, Go and Node's types lack them.",
+        "exist for [`@EmbeddedKafka`](../guides/spring.md), so only JSON and Java's `Options` offer them.",
         "listeners": "Each broker's listeners, instead of `host` and `port`, such as "
         '`["PLAINTEXT://localhost:9092", "PLAINTEXT://localhost:0"]`. Port 0 is a free port. The bootstrap servers are '
         "the first listener of each broker. All brokers need the same listener names, and klamm adds the controller "
