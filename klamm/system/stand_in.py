@@ -69,20 +69,20 @@ class StandIn:
 
         def _await_change(self, options: int) -> bool:
             """Wait until the process pauses, continues or exits. Return False if `os.WNOHANG` has ended the wait."""
-            if waitid := getattr(os, "waitid", None):  # macOS has it since Python 3.13
-                change = waitid(os.P_PID, self.pid, os.WEXITED | os.WSTOPPED | os.WCONTINUED | os.WNOWAIT | options)
-                if change is None:
-                    return False
+            if not (waitid := getattr(os, "waitid", None)):  # macOS has it since Python 3.13
+                pid, status = os.waitpid(self.pid, os.WUNTRACED | os.WCONTINUED | options)
+                if pid != 0:
+                    self._is_paused = os.WIFSTOPPED(status)
+                    if not self._is_paused and not os.WIFCONTINUED(status):
+                        self._exit_code = self._process.returncode = os.waitstatus_to_exitcode(status)
+                return pid != 0
+            # WNOWAIT leaves each change to be reported again, so only the opposite of the last one is awaited.
+            opposite = os.WCONTINUED if self._is_paused else os.WSTOPPED
+            if change := waitid(os.P_PID, self.pid, os.WEXITED | opposite | os.WNOWAIT | options):
+                self._is_paused = change.si_code == os.CLD_STOPPED
                 if change.si_code not in (os.CLD_STOPPED, os.CLD_CONTINUED):
                     self._exit_code = change.si_status if change.si_code == os.CLD_EXITED else -change.si_status
-                    return True
-            pid, status = os.waitpid(self.pid, os.WUNTRACED | os.WCONTINUED | options)
-            if pid == 0:
-                return False
-            self._is_paused = os.WIFSTOPPED(status)
-            if not self._is_paused and not os.WIFCONTINUED(status):
-                self._exit_code = self._process.returncode = os.waitstatus_to_exitcode(status)
-            return True
+            return change is not None
 
     def end(self) -> None:
         """Make the process exit, without waiting for that. Any thread may call this."""
