@@ -10,7 +10,7 @@ const running = new WeakMap();
 prepare();
 
 beforeEach((t) => {
-  running.set(t, watcherOf().begin(() => (t.error ? "failed" : t.passed ? "passed" : undefined)));
+  running.set(t, watcherOf().begin(() => (t.error ? "failed" : t.passed ? "passed" : undefined), t.fullName));
   // Some releases of Node omit afterEach after t.skip().
   t.after(() => running.has(t) && watcherOf().end(running.get(t), "skipped"));
 });

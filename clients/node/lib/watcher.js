@@ -48,9 +48,12 @@ class Watcher {
     return [];
   }
 
-  /** `outcome` returns "passed" or "failed" once the test's own function is over, and undefined until then. */
-  begin(outcome) {
-    const test = { since: Math.floor(now()) - 1, outcome, reports: new Map(), failures: [] };
+  /**
+   * `outcome` returns "passed" or "failed" once the test's own function is over, and undefined until then. A subtest's
+   * `name` has the form "parent > child".
+   */
+  begin(outcome, name = "") {
+    const test = { since: Math.floor(now()) - 1, outcome, name, reports: new Map(), failures: [] };
     this.#tests.add(test);
     return test;
   }
@@ -85,7 +88,8 @@ class Watcher {
   /** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
   async #addReport(test, cluster, supervisor, timeout) {
     if (test.reports.has(cluster.controlUrl)) return;
-    const isAlone = [...this.#tests].every((other) => other === test); // or the running waits may be another test's
+    // Beside a test that is not its parent, the running waits may belong to that one.
+    const isAlone = [...this.#tests].every((other) => other === test || test.name.startsWith(`${other.name} > `));
     if (test.outcome() === "failed" && isAlone) {
       await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
     }

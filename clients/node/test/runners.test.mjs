@@ -52,3 +52,7 @@ for (const [name, args] of Object.entries(WITH_GLOBAL_SETUP)) {
     assert.equal(new Set(output.match(/own cluster in \d+/g)).size, name === "Jest" ? 1 : 2, output);
   });
 }
+
+test("a subtest of node:test that times out reports its running wait", () => {
+  assert.match(failingRun(["--test-reporter=tap", "test/runners/subtest.mjs"]), /topic late has 0 of 1/);
+});
