@@ -53,7 +53,10 @@
     </dependency>
   </dependencies>
 
-  <!-- Gradle does not activate this profile. In Maven, a version that the project declares or manages always wins. -->
+  <!--
+    For Maven, this replaces the range with one version, over which a project's declared or managed version wins.
+    Gradle does not activate the profile.
+  -->
   <profiles>
     <profile>
       <id>maven</id>

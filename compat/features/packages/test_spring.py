@@ -138,8 +138,10 @@ def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
 def test_a_project_without_boot_runs_on_klamm(build, version, junit, keeps_test_library):
     shutil.copytree(PROJECTS / "spring-without-boot", build.folder, dirs_exist_ok=True)
     kept = [f"{SPRING}-test:{version}"] * keeps_test_library
+    if keeps_test_library:
+        (build.folder / "src/test/java/shop/PlainTest.java").unlink()  # it needs spring-kafka-test 4
     output = build.test("", [f"{SPRING}:{version}", f"{JUPITER}:{junit}", KLAMM, *kept])
-    assert passed(build.folder) == 3
+    assert passed(build.folder) == 3 - keeps_test_library
     # Gradle upgrades kafka-clients to the version of spring-kafka-test 4.1.
     is_mixed = version.startswith("4.0") and isinstance(build, Gradle)
     assert ("spring-kafka 4.0, but spring-kafka-test 4.1" in output) == (FRAME in output) == is_mixed
