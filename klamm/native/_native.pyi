@@ -1,12 +1,25 @@
+from typing import TypeVar
+
 from klamm.kproto.record_walk import Walked
 from klamm.kproto.schema import RecordBytes
+
+_Appended = TypeVar("_Appended")
 
 FORM: int
 HAS_FAST_CRC32C: int
 
 def crc32c(data: RecordBytes, value: int = 0, /) -> int: ...
-def append_own(partition: object, batch: bytearray, real_file: type, /) -> tuple[int, int] | None:
-    """Append a coordinator's batch to a `Partition`. Returns its first and last offset, or None to decline."""
+def append(
+    partition: object,
+    batch: memoryview,
+    now_ms: int,
+    is_client: bool,
+    real_file: type,
+    open_small: object,
+    appended: type[_Appended],
+    /,
+) -> _Appended | None:
+    """Append a client's or a coordinator's batch to a `Partition`. Returns None to decline."""
 
 def fetch_small(
     fetch: object,

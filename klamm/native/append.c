@@ -1,35 +1,13 @@
 /* The fast path of `Partition.append`, which is the reference implementation. It updates the Python objects directly.
  *
- * Only ordinary batches are appended here. The rest is declined and left to Python: errors, duplicates, transactions,
- * segment rolls, followers, required syncs, and the first batch of a producer, a segment or a leader epoch.
+ * Only ordinary batches are appended here. The rest is declined and left to Python: errors, segment rolls, required
+ * syncs, the first batch of a segment or a leader epoch, and whatever `producers.c` declines.
  */
 #include "native.h"
 
-/* The fields of a `ProducerStateEntry`. */
-enum { ENTRY_ID, ENTRY_EPOCH, ENTRY_COORDINATOR_EPOCH, ENTRY_TIMESTAMP, ENTRY_TXN_FIRST_OFFSET, ENTRY_ROWS };
-enum { BATCHES_KEPT = 5, SEQUENCE_MASK = 0x7FFFFFFF };
+#define OPENED_BYTES_MAX (1 << 20) /* the decompression limit per call from Python */
 
 /* -- checks: each returns 0 to decline, perhaps with an error -- */
-
-static int64_t number_at(PyObject *tuple, Py_ssize_t index) {
-    PyObject *item = tuple ? PyTuple_GetItem(tuple, index) : NULL;
-    return item ? as_number(item) : -1;
-}
-
-/* Checks that an idempotent batch has a known producer's next sequence number, with no transaction open. */
-static int check_producer(Append *append, PyObject *log) {
-    int64_t id = read_fixed(append->batch + PRODUCER_ID, 8);
-    if (id < 0)
-        return 1;
-    PyObject *key = PyLong_FromLongLong(id);
-    PyObject *entry = append->entry = key ? PyDict_GetItemWithError(GET(GET(log, producers), producers), key) : NULL;
-    Py_XDECREF(key);
-    PyObject *rows = entry ? PyTuple_GetItem(entry, ENTRY_ROWS) : NULL;
-    Py_ssize_t count = rows ? PyTuple_Size(rows) : 0;
-    return count > 0 && number_at(entry, ENTRY_EPOCH) == read_fixed(append->batch + PRODUCER_EPOCH, 2) &&
-           number_at(entry, ENTRY_TXN_FIRST_OFFSET) == -1 &&
-           ((number_at(PyTuple_GetItem(rows, count - 1), 0) + 1) & SEQUENCE_MASK) == read_fixed(append->batch + BASE_SEQUENCE, 4);
-}
 
 /* Checks that the active segment is open, has its indexes and timestamps loaded, and need not be rolled. */
 static int check_segment(Append *append, PyObject *segment, PyObject *config) {
@@ -72,10 +50,49 @@ static int check_log(Append *append, PyObject *log, PyObject *config) {
 int check_append(Append *append) {
     PyObject *partition = append->partition, *log = GET(partition, log), *config = GET(log, config);
     append->entry = NULL, append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
+    append->is_replicated = GET(partition, replication) != Py_None;
     return read_fixed(append->batch + LENGTH, 4) + 12 == append->size && append->size <= NUMBER(config, max_message_bytes) &&
-           GET(config, is_log_append_time) == Py_False && GET(partition, replication) == Py_None &&
+           read_fixed(append->batch + LAST_OFFSET_DELTA, 4) >= 0 && GET(config, is_log_append_time) == Py_False &&
            NUMBER(partition, min_insync_replicas) <= PyObject_Size(GET(partition, isr)) && check_log(append, log, config) &&
-           check_segment(append, GET(log, active_segment), config) && check_producer(append, log) && !PyErr_Occurred();
+           check_segment(append, GET(log, active_segment), config) && check_producer(append, GET(log, producers)) &&
+           !PyErr_Occurred();
+}
+
+/* Mirrors `is_ordinary` in record_checks.py. */
+int check_records(const Append *append, Checking *checking) {
+    PyObject *config = GET(GET(append->partition, log), config);
+    const uint8_t *batch = append->batch;
+    int64_t codec = read_fixed(batch + ATTRIBUTES, 2) & ~TRANSACTIONAL, count = read_fixed(batch + COUNT, 4);
+    if (read_fixed(batch + BASE_OFFSET, 8) || batch[MAGIC] != 2 || codec < 0 || codec > ZSTD ||
+        count <= 0 || read_fixed(batch + LAST_OFFSET_DELTA, 4) != count - 1 ||
+        (GET(config, target_codec) != Py_None && NUMBER(config, target_codec) != codec) ||
+        crc32c(0, batch + ATTRIBUTES, append->size - ATTRIBUTES) != (uint32_t)read_fixed(batch + CRC, 4))
+        return 0;
+    Asked asked = {0, count, read_fixed(batch + BASE_TIMESTAMP, 8), 0, 0, INT32_MAX, GET(config, is_compact) == Py_True, !codec};
+    if (__builtin_sub_overflow(checking->now_ms, NUMBER(config, message_timestamp_before_max_ms), &asked.earliest))
+        return 0;
+    if (__builtin_add_overflow(checking->now_ms, NUMBER(config, message_timestamp_after_max_ms), &asked.latest))
+        asked.latest = INT64_MAX;
+    Reader records = {batch + RECORDS, batch + append->size};
+    PyObject *opened = NULL;
+    if (codec) {
+        asked.length_max = NUMBER(config, max_decompressed_message_bytes);
+        if (checking->opened_bytes > OPENED_BYTES_MAX || PyErr_Occurred())
+            return 0;
+        char *bytes;
+        Py_ssize_t size = records.end - records.at;
+        PyObject *packed = PyBytes_FromStringAndSize((const char *)records.at, size);
+        opened = PyObject_CallFunction(checking->open_small, "iN", (int)codec, packed);
+        if (!opened || opened == Py_None || PyBytes_AsStringAndSize(opened, &bytes, &size) < 0) {
+            Py_XDECREF(opened);
+            return 0;
+        }
+        checking->opened_bytes += size;
+        records = (Reader){(uint8_t *)bytes, (uint8_t *)bytes + size};
+    }
+    Found found = walk_records(&records, &asked);
+    Py_XDECREF(opened);
+    return found.verdict == SOUND && found.timestamp == read_fixed(batch + MAX_TIMESTAMP, 8);
 }
 
 /* -- effects -- */
@@ -122,35 +139,6 @@ int write_batch(const Append *append, PyObject *real_file, int is_first) {
             PyErr_Clear();
     }
     return is_written;
-}
-
-/* Mirrors `ProducerState.append`. The batch is committed immediately, so no undo steps are kept. */
-static void count_in_producer(const Append *append, PyObject *producers, PyObject *end_offset) {
-    PyObject *entry = append->entry, *former = PyTuple_GetItem(entry, ENTRY_ROWS), *id = PyTuple_GetItem(entry, ENTRY_ID);
-    Py_ssize_t count = PyTuple_Size(former), kept = count < BATCHES_KEPT ? count : BATCHES_KEPT - 1;
-    long long delta = append->last_offset - append->first_offset;
-    long long sequence = (read_fixed(append->batch + BASE_SEQUENCE, 4) + delta) & SEQUENCE_MASK;
-    PyObject *row = Py_BuildValue("LLLL", sequence, (long long)append->last_offset, delta, (long long)append->max_timestamp);
-    PyObject *rows = row ? PyTuple_New(kept + 1) : NULL, *fields = NULL, *arguments = NULL, *next = NULL;
-    if (rows) {
-        for (Py_ssize_t i = 0; i <= kept; i++)
-            PyTuple_SetItem(rows, i, Py_NewRef(i < kept ? PyTuple_GetItem(former, count - kept + i) : row));
-        fields = PyTuple_Pack(6, id, PyTuple_GetItem(entry, ENTRY_EPOCH), PyTuple_GetItem(entry, ENTRY_COORDINATOR_EPOCH),
-                              PyTuple_GetItem(row, 3), PyTuple_GetItem(entry, ENTRY_TXN_FIRST_OFFSET), rows);
-    }
-    if (fields && (arguments = PyTuple_Pack(1, fields)))
-        next = ((newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new))(Py_TYPE(entry), arguments, NULL);
-    if (next && PyDict_SetItem(GET(producers, producers), id, next) == 0) {
-        SET(producers, map_end_offset, end_offset);
-        SET(producers, _known_from, end_offset);
-        if (PyObject_Size(GET(producers, _steps)) > 0)
-            has_returned(PyObject_CallMethodObjArgs(GET(producers, _steps), NAME(clear), NULL));
-    }
-    Py_XDECREF(row);
-    Py_XDECREF(rows);
-    Py_XDECREF(fields);
-    Py_XDECREF(arguments);
-    Py_XDECREF(next);
 }
 
 /* Mirrors `IndexEntries._append`. Returns the number of entries. */
@@ -208,14 +196,13 @@ void count_batch(const Append *append) {
         count_in_producer(append, GET(log, producers), GET(log, next_offset));
 }
 
-/* Mirrors `Partition._advance`, and calls that method if there are transactions. */
+/* Mirrors `Partition._advance`, and calls that method if there are followers. */
 int advance(PyObject *partition) {
-    PyObject *log = GET(partition, log), *producers = GET(log, producers), *end_offset = GET(log, log_end_offset);
-    if (PyDict_Size(GET(producers, _ongoing)) || PyDict_Size(GET(producers, _unreplicated)))
-        return !PyErr_Occurred() && has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
-    SET(log, high_watermark, end_offset);
-    SET(log, last_stable_offset, end_offset);
-    SET(producers, high_watermark, end_offset);
+    if (GET(partition, replication) != Py_None)
+        return has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
+    PyObject *log = GET(partition, log);
+    SET(log, high_watermark, GET(log, log_end_offset));
+    update_last_stable_offset(log, GET(log, log_end_offset));
     Py_ssize_t called = 0;
     for (; !PyErr_Occurred() && called < PyList_Size(GET(partition, _commit_callbacks)); called++) {
         PyObject *callback = Py_NewRef(PyList_GetItem(GET(partition, _commit_callbacks), called));
@@ -229,22 +216,28 @@ int advance(PyObject *partition) {
     return has_returned(PyObject_CallFunctionObjArgs(GET(partition, _wake_later), partition, NULL));
 }
 
-PyObject *native_append_own(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
-    if (given != 3)
-        return PyErr_Format(PyExc_TypeError, "append_own takes 3 arguments (%zd given)", given);
+PyObject *native_append(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
+    if (given != 7)
+        return PyErr_Format(PyExc_TypeError, "append takes 7 arguments (%zd given)", given);
+    Checking checking = {.now_ms = as_number(arguments[2]), .open_small = arguments[5]};
     Py_buffer batch;
-    if (PyObject_GetBuffer(arguments[1], &batch, PyBUF_WRITABLE) < 0)
+    if (PyErr_Occurred() || PyObject_GetBuffer(arguments[1], &batch, PyBUF_WRITABLE) < 0)
         return NULL;
-    Append append = {.partition = arguments[0], .batch = batch.buf, .size = batch.len};
-    int is_appended = RECORDS < batch.len && batch.len < GIL_BYTES && read_fixed(append.batch + PRODUCER_ID, 8) < 0 &&
-                      !read_fixed(append.batch + BASE_OFFSET, 8) && read_fixed(append.batch + LAST_OFFSET_DELTA, 4) >= 0 &&
-                      check_append(&append) && write_batch(&append, arguments[2], 1);
+    Append append = {.partition = arguments[0], .batch = batch.buf, .size = batch.len, .is_client = arguments[3] == Py_True};
+    int is_appended = RECORDS < batch.len && batch.len < GIL_BYTES && check_append(&append) &&
+                      (!append.is_client || check_records(&append, &checking)) && !PyErr_Occurred() &&
+                      write_batch(&append, arguments[4], 1);
+    PyObject *appended = NULL;
     if (is_appended)
         count_batch(&append);
-    if (is_appended && !PyErr_Occurred())
-        advance(append.partition);
+    if (is_appended && !PyErr_Occurred()) {
+        PyObject *fields = Py_BuildValue("((LLiOOO))", (long long)append.first_offset, (long long)append.last_offset, -1,
+                                         GET(GET(append.partition, log), log_start_offset), Py_None, Py_False);
+        if ((appended = new_tuple((PyTypeObject *)arguments[6], fields)))
+            advance(append.partition);
+    }
     PyBuffer_Release(&batch);
     if (PyErr_Occurred())
-        return NULL;
-    return is_appended ? Py_BuildValue("LL", (long long)append.first_offset, (long long)append.last_offset) : Py_NewRef(Py_None);
+        Py_CLEAR(appended);
+    return appended || PyErr_Occurred() ? appended : Py_NewRef(Py_None);
 }

@@ -108,6 +108,19 @@ static inline int64_t number_of(PyObject *result) {
     return number;
 }
 
+static inline int are_same(const uint8_t *one, const uint8_t *other, Py_ssize_t size) {
+    while (size && *one++ == *other++)
+        size--;
+    return !size;
+}
+
+/* Builds a `NamedTuple` from `arguments`, which is `(fields,)` or NULL after an error, and is consumed. */
+static inline PyObject *new_tuple(PyTypeObject *type, PyObject *arguments) {
+    PyObject *made = arguments ? ((newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new))(type, arguments, NULL) : NULL;
+    Py_XDECREF(arguments);
+    return made;
+}
+
 /* append.c */
 /* Field offsets in a record batch header. */
 enum {
@@ -116,20 +129,42 @@ enum {
     RECORDS = 61,
 };
 
-/* A batch to append to a partition. The caller sets `partition`, `batch` and `size`, and `check_append` the rest. */
+/* The low byte of a batch's attributes. */
+enum { ZSTD = 4, CODEC_MASK = 7, TRANSACTIONAL = 0x10, CONTROL = 0x20 };
+
+/* A batch to append to a partition. The caller sets `partition`, `batch`, `size` and `is_client`, and `check_append`
+ * the rest. `entry` is the producer's `ProducerStateEntry`, or NULL if the batch has no producer. */
 typedef struct {
     PyObject *partition, *entry;
     uint8_t *batch;
     int64_t size, first_offset, last_offset, max_timestamp, position;
+    int is_client, is_replicated;
 } Append;
+
+/* The context for checking clients' records. `opened_bytes` counts the decompressed bytes. */
+typedef struct {
+    PyObject *open_small;
+    int64_t now_ms, opened_bytes;
+} Checking;
+
+static inline int has_attribute(const Append *append, int bits) {
+    return append->batch[ATTRIBUTES + 1] & bits;
+}
 
 int is_online(PyObject *log);
 void report_failure(PyObject *log); /* takes the log's directory offline because of the current OSError */
 int check_append(Append *append);
+int check_records(const Append *append, Checking *checking);
 int write_batch(const Append *append, PyObject *real_file, int is_first);
 void count_batch(const Append *append);
 int advance(PyObject *partition); /* advances the high watermark; returns whether requests may need waking */
-PyObject *native_append_own(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+PyObject *native_append(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* producers.c */
+int check_producer(Append *append, PyObject *producers);
+int is_in_open_transaction(const Append *append); /* and no other batch of its producer waits for a verification */
+void count_in_producer(const Append *append, PyObject *producers, PyObject *end_offset);
+void update_last_stable_offset(PyObject *log, PyObject *end_offset);
 
 /* request_log.c */
 /* A frame without its records, while it is being built. server/network/frame_outline.py describes the format. */

@@ -2,18 +2,18 @@
  *
  * `handlers/produce.py` is the reference implementation. All batches of a request are checked, then written, and then
  * counted in the log's state (`append.c`). Anything unusual is declined before that state changes, and left to Python:
- * all errors, transactions, and whatever `append.c` declines.
+ * all errors, a transaction's first batch in a partition, and whatever `append.c` declines.
  */
 #include "native.h"
 
-enum { ZSTD = 4, ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13 };
-
-#define OPENED_BYTES_MAX (1 << 20) /* the decompression limit per read event */
+enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 };
 
 typedef struct {
     PyObject *shortcut;
-    int64_t version, now_ms, opened_bytes, served;
-    int is_flexible, has_policies, has_woken;
+    Checking checking;
+    int64_t version, acks, served;
+    int is_flexible, has_policies, has_woken, has_transactional_id;
+    const uint8_t *producer; /* the id and epoch in the request's first transactional batch, or NULL */
     Reader request;
     uint8_t *response; /* the write position; a response is never longer than its request */
     Append *appends;
@@ -50,12 +50,6 @@ static int has_no_tags(Serving *serving) {
     return !serving->is_flexible || ((at = take(&serving->request, 1)) && !*at);
 }
 
-static int are_same(const uint8_t *one, const uint8_t *other, Py_ssize_t size) {
-    while (size && *one++ == *other++)
-        size--;
-    return !size;
-}
-
 /* Copies the request bytes read since `begin` to the response, which encodes lengths, names and indexes alike. */
 static void repeat(Serving *serving, const uint8_t *begin) {
     uint8_t *at = serving->response;
@@ -66,43 +60,6 @@ static void repeat(Serving *serving, const uint8_t *begin) {
 
 /* -- checks: each returns 0 to decline, perhaps with an error -- */
 
-/* Mirrors `is_ordinary` in record_checks.py. */
-static int check_records(Serving *serving, const Append *append, PyObject *config) {
-    const uint8_t *batch = append->batch;
-    int64_t codec = read_fixed(batch + ATTRIBUTES, 2), count = read_fixed(batch + COUNT, 4);
-    if (read_fixed(batch + BASE_OFFSET, 8) || batch[MAGIC] != 2 ||
-        codec < 0 || codec > ZSTD || (codec == ZSTD && serving->version < ZSTD_SINCE) ||
-        count <= 0 || read_fixed(batch + LAST_OFFSET_DELTA, 4) != count - 1 ||
-        (GET(config, target_codec) != Py_None && NUMBER(config, target_codec) != codec) ||
-        crc32c(0, batch + ATTRIBUTES, append->size - ATTRIBUTES) != (uint32_t)read_fixed(batch + CRC, 4))
-        return 0;
-    Asked asked = {0, count, read_fixed(batch + BASE_TIMESTAMP, 8), 0, 0, INT32_MAX, GET(config, is_compact) == Py_True, !codec};
-    if (__builtin_sub_overflow(serving->now_ms, NUMBER(config, message_timestamp_before_max_ms), &asked.earliest))
-        return 0;
-    if (__builtin_add_overflow(serving->now_ms, NUMBER(config, message_timestamp_after_max_ms), &asked.latest))
-        asked.latest = INT64_MAX;
-    Reader records = {batch + RECORDS, batch + append->size};
-    PyObject *opened = NULL;
-    if (codec) {
-        asked.length_max = NUMBER(config, max_decompressed_message_bytes);
-        if (serving->opened_bytes > OPENED_BYTES_MAX || PyErr_Occurred())
-            return 0;
-        char *bytes;
-        Py_ssize_t size = records.end - records.at;
-        PyObject *packed = PyBytes_FromStringAndSize((const char *)records.at, size);
-        opened = PyObject_CallFunction(GET(serving->shortcut, open_small), "iN", (int)codec, packed);
-        if (!opened || opened == Py_None || PyBytes_AsStringAndSize(opened, &bytes, &size) < 0) {
-            Py_XDECREF(opened);
-            return 0;
-        }
-        serving->opened_bytes += size;
-        records = (Reader){(uint8_t *)bytes, (uint8_t *)bytes + size};
-    }
-    Found found = walk_records(&records, &asked);
-    Py_XDECREF(opened);
-    return found.verdict == SOUND && found.timestamp == read_fixed(batch + MAX_TIMESTAMP, 8);
-}
-
 static void respond_for(Serving *serving, const Append *append) {
     uint8_t *at = write_fixed(serving->response, 2, 0);
     at = write_fixed(at, 8, append->first_offset);
@@ -112,6 +69,14 @@ static void respond_for(Serving *serving, const Append *append) {
     if (serving->version >= 8) /* no record errors, no message, no tags */
         at = serving->is_flexible ? write_fixed(at, 3, 0x010000) : write_fixed(at, 6, 0xFFFF);
     serving->response = at;
+}
+
+/* Checks that a transactional batch needs no verification, and has the same producer as the request's others. */
+static int check_transaction(Serving *serving, const Append *append) {
+    if (!serving->producer)
+        serving->producer = append->batch + PRODUCER_ID;
+    return serving->has_transactional_id && is_in_open_transaction(append) &&
+           are_same(serving->producer, append->batch + PRODUCER_ID, BASE_SEQUENCE - PRODUCER_ID);
 }
 
 static int check_partition(Serving *serving, PyObject *topic) {
@@ -134,9 +99,12 @@ static int check_partition(Serving *serving, PyObject *topic) {
         return 0;
     Py_INCREF(partition);
     Append *append = &serving->appends[serving->count++];
-    append->partition = partition, append->batch = batch, append->size = size;
+    append->partition = partition, append->batch = batch, append->size = size, append->is_client = 1;
     if (GET(partition, is_internal) != Py_False || NUMBER(partition, _checks_under_way) ||
-        !check_append(append) || !check_records(serving, append, GET(GET(partition, log), config)))
+        (serving->acks == ACKS_ALL && GET(partition, replication) != Py_None) ||
+        (has_attribute(append, CODEC_MASK) == ZSTD && serving->version < ZSTD_SINCE) || !check_append(append) ||
+        (has_attribute(append, TRANSACTIONAL) && !check_transaction(serving, append)) ||
+        !check_records(append, &serving->checking))
         return 0;
     respond_for(serving, append);
     return 1;
@@ -170,10 +138,23 @@ static int check_topic(Serving *serving) {
     return is_ordinary && has_no_tags(serving);
 }
 
+/* Checks that the transactional id is null, or is ASCII and so needs no decoding. */
+static int check_transactional_id(Serving *serving) {
+    int64_t size = take_length(serving, 2);
+    const uint8_t *id = take(&serving->request, size);
+    serving->has_transactional_id = size != -1, serving->producer = NULL;
+    if (!id)
+        return size == -1;
+    while (size--)
+        if (id[size] > 127)
+            return 0;
+    return !serving->has_policies || is_true(PyObject_CallMethodObjArgs(serving->shortcut, NAME(allows_transactions), NULL));
+}
+
 /* Checks the body of a request, and writes its response. */
 static int check_request(Serving *serving, int64_t correlation_id) {
-    const uint8_t *acks_at = take_length(serving, 2) == -1 ? take(&serving->request, 6) : NULL; /* and the timeout */
-    int64_t acks = acks_at ? read_fixed(acks_at, 2) : 2, count = take_length(serving, 4);
+    const uint8_t *acks_at = check_transactional_id(serving) ? take(&serving->request, 6) : NULL; /* and the timeout */
+    int64_t acks = serving->acks = acks_at ? read_fixed(acks_at, 2) : 2, count = take_length(serving, 4);
     if (acks < -1 || acks > 1 || count <= 0)
         return 0;
     uint8_t *begin = serving->response;
@@ -233,7 +214,8 @@ static void serve_frames(Serving *serving, Reader *frames) {
         if (!served) {
             if (serving->has_policies && !is_true(PyObject_CallMethodObjArgs(shortcut, NAME(is_undisturbed), NULL)))
                 break;
-            serving->now_ms = number_of(PyObject_CallNoArgs(GET(shortcut, now_ms)));
+            serving->checking.now_ms = number_of(PyObject_CallNoArgs(GET(shortcut, now_ms)));
+            serving->checking.open_small = GET(shortcut, open_small);
         }
         serving->request = (Reader){frame + 8 + client_size, frame + size};
         if (PyErr_Occurred() || !serve_request(serving, read_fixed(frame + 4, 4))) {

@@ -25,7 +25,9 @@ from collections import Counter
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
+from typing import ClassVar
 from unittest import mock
+from weakref import WeakSet
 
 if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks for its own
     _spec = importlib.util.spec_from_file_location("klamm.native._native", _MODULE)
@@ -113,6 +115,8 @@ class Client(asyncio.Transport):
 class Side:
     """One broker with two topics. Its first two clients fetch."""
 
+    python_dirs: ClassVar[WeakSet] = WeakSet()
+
     def __init__(self, is_native: bool) -> None:
         self.harness, self.is_native, self.clients = ReplicationHarness(), is_native, []
         self.told = []
@@ -126,7 +130,8 @@ class Side:
         ):
             await self.harness.start(1, dirs=(self.path,))
         self.broker = self.harness[1]
-        self.broker.broker.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
+        broker = self.broker.broker
+        broker.kafka_clock = broker.runtime.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
         self.broker.listener.is_turn_over = lambda: False
         self.harness.create([1], partitions=PARTITIONS)
         partition = m.PartitionRecord(
@@ -134,6 +139,8 @@ class Side:
             leader=1, leader_epoch=0, partition_epoch=0, directories=[bytes(15) + b"\1"],
         )  # fmt: skip
         self.harness.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
+        if not self.is_native:
+            self.python_dirs.add(self.broker.log().log_dir)
         for _ in range(4):
             self.clients.append(Client(self))
 
@@ -160,6 +167,7 @@ class Side:
                 (partition.fetch_count, partition.bytes_out),
                 (log.next_offset, log.log_end_offset, log.high_watermark, log.last_stable_offset, log.synced_offset),
                 (log.producers.producers, log.producers.map_end_offset, log.producers.high_watermark),
+                (list(log.producers.verifications), log.producers.first_unstable_offset),
                 (segment.base_offset, segment.size, segment.written_size, segment.bytes_since_index_entry),
                 (segment.max_timestamp, segment.max_timestamp_offset, segment.is_index_full),
             )
@@ -210,6 +218,8 @@ class Run:
         self.oddness = self.random.choice([0.003, 0.02, 0.05])
         self.sent: list[bytes] = []
         self.sequences: dict[tuple, int] = {}
+        self.transactional: int | None = None
+        """The producer id of the transactional request that is being built."""
 
     def usually(self, usual, *others):
         return self.random.choice(others) if self.random.random() < self.oddness else usual
@@ -220,16 +230,21 @@ class Run:
         time_ms = NOW_MS + usually(self.random.randrange(-9, 900), 1000, 1001, 3000, -1001, 3_600_001, -NOW_MS - 1)
         key = usually(b"k", None)
         rows = [records.Record(n, time_ms - n % 2 * (time_ms > 0), key, b"v" * size) for n in range(count)]
-        producer = pick([-1, 7, 8])
+        producer = usually(self.transactional or pick([-1, 7, 8]), -1, 8, 9, 10)
         more = {}
         if producer >= 0:
             known = self.sides[1].broker.log_dirs.get(TOPIC if topic == TOPIC_ID else OTHER, index)
             entry = known and known.producers.producers.get(producer)
             epoch, last = (entry.producer_epoch, entry.last_sequence) if entry else (0, pick([-1, 0x7FFFFFFA]))
+            if producer >= 9 and entry and entry.current_txn_first_offset < 0 and not self.random.randrange(4):
+                epoch, last = epoch + 1, -1
+            if producer >= 9 and known and usually(True, False):
+                self.verify(known, producer, usually(epoch, epoch + 1), usually(last + 1, 0) & 0x7FFFFFFF)
             last = self.sequences.get((topic, index, producer), last)
             sequence = usually(last + 1, 0, last, last + 2) & 0x7FFFFFFF
             self.sequences[topic, index, producer] = sequence + count - 1
             more = {"producer_id": producer, "producer_epoch": usually(epoch, 0, epoch + 1), "base_sequence": sequence}
+            more["transactional"] = usually(producer >= 9, False, True)
         codec = pick([0, 0, 0, 1, 2, 3, 3, 4])
         batch = records.build_batch(rows, compression=codec, max_timestamp=usually(None, -1, time_ms + 1), **more)
         if usually(False, True):
@@ -237,6 +252,13 @@ class Run:
             if len(batch) >= records.HEADER_SIZE and pick([True, True, False]):
                 batch[17:21] = records.crc32c(batch[21:]).to_bytes(4)
         return usually(bytes(batch), None, b"", bytes(batch) * 2)
+
+    def verify(self, log, producer: int, epoch: int, sequence: int) -> None:
+        """Confirm a transaction's partition, as its coordinator would. Producer 10 uses transaction version 2."""
+        for side in self.sides:
+            producers = side.broker.log_dirs.get(log.topic, log.partition).producers
+            if state := producers.begin_verification(producer, epoch, sequence, NOW_MS, begins_at_zero=producer == 10):
+                state.verified_epoch = epoch
 
     def damaged(self, data: bytes, within: int) -> bytes:
         at = self.random.randrange(within)
@@ -246,6 +268,7 @@ class Run:
 
     def request(self, version: int) -> bytes:
         usually, row = self.usually, ProduceRequest.TopicProduceData
+        self.transactional = self.random.choice([None, None, None, 9, 10])
         topics = []
         for name, topic_id, count in self.random.choice([[(TOPIC, TOPIC_ID, PARTITIONS)]] * 3 + [
             [(OTHER, OTHER_ID, 1), (TOPIC, TOPIC_ID, PARTITIONS)]
@@ -262,7 +285,8 @@ class Run:
                 row(name=topics[0].name, topic_id=topics[0].topic_id, partition_data=topics[-1].partition_data)
             )
         acks = usually(self.random.choice([-1, -1, 1, 1, 0]), 2, -2)
-        request = ProduceRequest(transactional_id=usually(None, "x"), acks=acks, timeout_ms=10**6, topic_data=topics)
+        transactional_id = usually(self.transactional and "x", None, "x", "", "ß")
+        request = ProduceRequest(transactional_id=transactional_id, acks=acks, timeout_ms=10**6, topic_data=topics)
         return self.frame(0, version, request, usually(b"me", b"", b"my"))
 
     def frame(self, key: int, version: int, request, client_id: bytes = b"me") -> bytes:
@@ -332,23 +356,30 @@ class Run:
                 side.harness.change(index, **change)
 
     def use_transaction(self) -> None:
-        """A coordinator begins or ends one of a producer, which may be one of the clients."""
-        index, producer, is_end = (
-            self.random.randrange(PARTITIONS),
-            self.random.choice([8, 9]),
-            self.random.randrange(3),
-        )
-        key, value = (records.control_key(self.random.randrange(2)), bytes(6)) if is_end else (b"k", b"v")
+        """Append a coordinator's transactional batch or a marker, for a producer that may be one of the clients."""
+        pick, usually = self.random.choice, self.usually
+        index, producer, is_end = self.random.randrange(PARTITIONS), pick([8, 9, 9, 10, 10]), self.random.randrange(4)
+        log = self.sides[1].broker.log_dirs.get(TOPIC, index)
+        entry = log and log.producers.producers.get(producer)
+        epoch = max(0, (entry.producer_epoch if entry else 0) + pick([0, 0, 0, 1, 1, -1]))
+        coordinator_epoch = max(0, (entry.coordinator_epoch if entry else 0) + pick([0, 0, 0, 1, -1]))
+        if log and self.random.randrange(4) > bool(is_end):
+            self.verify(log, producer, epoch + pick([0, 0, 1]), pick([-1, 0]))
+        marker = records.control_key(pick([0, 1, 1, 1])), usually(bytes(2), b"\0\1") + coordinator_epoch.to_bytes(4)
         batch = records.build_batch(
-            [records.Record(0, NOW_MS, key, value)],
-            producer_id=producer, producer_epoch=0, base_sequence=-1 if is_end else 0,
+            [records.Record(0, NOW_MS, *(marker if is_end else (b"k", b"v")))],
+            producer_id=producer, producer_epoch=epoch, base_sequence=-1 if is_end else 0,
             transactional=True, control=bool(is_end),
         )  # fmt: skip
         for side in self.sides:
-            with suppress(KafkaError):
-                partition = side.broker.replicas.get(TOPIC, index)
-                partition.log.producers.must_verify = False
-                partition.append(memoryview(bytearray(batch)), NOW_MS, 1, validation.COORDINATOR)
+            try:
+                with mock.patch.object(native, "IS_ON", side.is_native):
+                    partition = side.broker.replicas.get(TOPIC, index)
+                    side.told.append(
+                        partition.append(memoryview(bytearray(batch)), NOW_MS, 1, validation.COORDINATOR)[:4]
+                    )
+            except KafkaError as error:
+                side.told.append(error.code)
             side.broker.replicas.read_done()
 
     def append_own(self) -> None:
@@ -409,7 +440,7 @@ class Run:
         assert not different, (*what, different)
 
     async def run(self, steps: int, folder: str | None) -> None:
-        kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 2}
+        kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 12}
         kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
         async with self.started(folder):
             for step in range(steps):
@@ -422,7 +453,7 @@ class Run:
 
 def run(seeds: range, steps: int = 150) -> Counter:
     """Returns how many requests native code has served and declined. Raises AssertionError."""
-    totals, serve, fetch = Counter(), native.c.serve_produce, native.c.fetch_small
+    totals, serve, fetch, append = Counter(), native.c.serve_produce, native.c.fetch_small, native.c.append
 
     def counted(shortcut, data: memoryview, size: int, out: list) -> int:
         """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
@@ -437,7 +468,17 @@ def run(seeds: range, steps: int = 150) -> Counter:
         totals["fetches declined" if response is None else "fetches served" if response else "fetches waiting"] += 1
         return response
 
-    with mock.patch.multiple(native.c, serve_produce=counted, fetch_small=counted_fetch), raising_callbacks():
+    def counted_append(partition, batch: memoryview, *arguments):
+        if partition.log.log_dir in Side.python_dirs:  # Python's side also appends between read events
+            return None
+        copy = (ctypes.c_char * len(batch)).from_buffer_copy(batch)
+        if (appended := append(partition, copy, *arguments)) is not None:
+            kinds = {records.TRANSACTIONAL: "transactional batches", records.TRANSACTIONAL | records.CONTROL: "markers"}
+            totals[kinds.get(batch[records.ATTRIBUTES_AT + 1] & ~records.COMPRESSION_MASK, "other batches")] += 1
+        return appended
+
+    counters = {"serve_produce": counted, "fetch_small": counted_fetch, "append": counted_append}
+    with mock.patch.multiple(native.c, **counters), raising_callbacks():
         for seed in seeds:
             try:
                 asyncio.run(_run(seed, steps))

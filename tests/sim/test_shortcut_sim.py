@@ -274,7 +274,7 @@ async def test_a_fetch_of_deleted_records(warm):
 
 def test_both_give_the_same_responses_and_files():
     totals = shortcut.run(range(SEED, SEED + 15))
-    assert len(totals) == 5 and min(totals.values()) > 20, "each kind of request is served, and declined"
+    assert len(totals) == 8 and min(totals.values()) > 20, "each kind of request is served, and declined"
 
 
 @pytest.mark.slow

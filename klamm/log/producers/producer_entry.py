@@ -74,7 +74,7 @@ class ProducerStateEntry(NamedTuple):
     def duplicate(self, producer_epoch: int, first_sequence: int, last_sequence: int) -> BatchMetadata | None:
         """Return the recent batch with this epoch and these sequence numbers, or None."""
         if producer_epoch == self.producer_epoch:
-            for batch in self.batches:
-                if batch.last_sequence == last_sequence and batch.first_sequence == first_sequence:
+            for row in self.rows:
+                if row[0] == last_sequence and (batch := BatchMetadata(*row)).first_sequence == first_sequence:
                     return batch
         return None

@@ -145,11 +145,13 @@ def _attributes(batches: records.RecordBytes | None) -> int:
     return batches[records.ATTRIBUTES_AT + 1]
 
 
-_HEAD: Final = struct.Struct(">BhiBB").unpack_from
-"""Unpacks the transactional id's length, acks, the timeout, the topic count, and the first topic name's length."""
-_OLD_HEAD: Final = struct.Struct(">hhiih").unpack_from
+_HEAD: Final = struct.Struct(">hiBB").unpack_from
+"""Unpacks acks, the timeout, the topic count, and the first topic name's length."""
+_OLD_HEAD: Final = struct.Struct(">hiih").unpack_from
 _PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and the first two bytes of the varint batch length
 _OLD_PARTITION: Final = struct.Struct(">ii").unpack_from
+_TRANSACTION: Final = struct.Struct(">16xB5xB20x10s").unpack_from
+"""Unpacks a batch's format version, the low byte of its attributes, and its producer id and epoch."""
 _RESULT: Final = struct.Struct(">i2xqqq6s").pack
 _RESULT_FORMS: Final = [(22, b"")] * 5 + [(30, b"")] * 3 + [(36, b"\0\0\0\0\xff\xff")] + [(33, b"\1")] * 5
 """How a partition's result is encoded in each API version.
@@ -158,23 +160,32 @@ Each entry has the number of bytes of `_RESULT` that the version uses, and the b
 message".
 """
 
-Small = tuple[str | bytes, bytes, int, int, dict[int, memoryview]]
+Small = tuple[Any, str | bytes, bytes, int, int, dict[int, memoryview], str | None]
 """A parsed small Produce request.
 
-Its items are the topic name or id, the first bytes of the response, acks, the timeout, and the batches by partition.
+Its items are the resources to authorize (see `SmallRequest`), the topic name or id, the first bytes of the response,
+acks, the timeout, the batches by partition, and the transactional id.
 """
 Outcome = Appended | Reply[Appended] | KafkaError
 
 
 def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """Parse a valid, non-transactional request for a single topic. Return None for any other request."""
+    """Parse a valid request for a single topic. Return None for any other request.
+
+    If the request has a transactional id, all its batches must be transactional and have the same producer.
+    """
     try:
         small = _read_old(frame, body_at) if version < _FLEXIBLE_SINCE else _read_flexible(frame, body_at, version)
     except (struct.error, IndexError, UnicodeDecodeError):
         return None
-    if small is None or not -1 <= small[2] <= 1:
+    if small is None or not -1 <= small[3] <= 1:
         return None
-    for batch in small[4].values():
+    if small[6] is not None:
+        heads = set(map(_TRANSACTION, small[5].values()))
+        magic, attributes, _ = heads.pop()
+        is_uniform = not heads and magic == records.MAGIC and attributes & records.TRANSACTIONAL
+        return small if is_uniform and not _refused_as_a_whole(version, small[6], {attributes}) else None
+    for batch in small[5].values():
         attributes = batch[records.ATTRIBUTES_AT + 1]
         if attributes and (
             attributes & records.TRANSACTIONAL
@@ -189,9 +200,13 @@ def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | Non
 
     Return None if a compact length takes more than one byte, unless it is the length of the record batches.
     """
-    transactional, acks, timeout_ms, topics, name_size = _HEAD(frame, body_at)
+    transactional_id = None
+    if id_size := frame[body_at]:
+        transactional_id = str(frame[body_at + 1 : body_at + id_size], "utf-8")
+        body_at += id_size - 1
+    acks, timeout_ms, topics, name_size = _HEAD(frame, body_at + 1)
     has_id = version >= _IDS_SINCE
-    if transactional or topics != 2 or not (has_id or 0 < name_size < 128):
+    if id_size > 127 or topics != 2 or not (has_id or 0 < name_size < 128):
         return None
     position = body_at + (25 if has_id else 9 + name_size)
     response_start = bytes(frame[body_at + 7 : position])
@@ -217,12 +232,18 @@ def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | Non
         position + 2 != len(frame) or frame[position] or frame[position + 1]
     ):  # neither the topic nor the request has tagged fields
         return None
-    return response_start[1:17] if has_id else response_start[2:-1].decode(), response_start, acks, timeout_ms, batches
+    topic = response_start[1:17] if has_id else response_start[2:-1].decode()
+    resources = topic if transactional_id is None else (topic, transactional_id)
+    return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
 
 
 def _read_old(frame: memoryview, body_at: int) -> Small | None:
-    transactional, acks, timeout_ms, topics, name_size = _OLD_HEAD(frame, body_at)
-    if transactional != -1 or topics != 1 or name_size < 0:
+    transactional_id = None
+    if (id_size := frame[body_at] << 8 | frame[body_at + 1]) < 0x8000:
+        transactional_id = str(frame[body_at + 2 : body_at + 2 + id_size], "utf-8")
+        body_at += id_size
+    acks, timeout_ms, topics, name_size = _OLD_HEAD(frame, body_at + 2)
+    if 0x8000 <= id_size < 0xFFFF or topics != 1 or name_size < 0:
         return None
     position = body_at + 18 + name_size
     response_start = bytes(frame[body_at + 8 : position])
@@ -233,11 +254,11 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
             return None
         position += 8 + size
         batches[index] = frame[position - size : position]
-    return (
-        (response_start[6:-4].decode(), response_start, acks, timeout_ms, batches)
-        if batches and position == len(frame)
-        else None
-    )
+    if not batches or position != len(frame):
+        return None
+    topic = response_start[6:-4].decode()
+    resources = topic if transactional_id is None else (topic, transactional_id)
+    return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
 
 
 def handle_small(
@@ -247,7 +268,7 @@ def handle_small(
 
     The response is the same as from `handle`, but it is usually returned as encoded bytes.
     """
-    topic, encoded, acks, _, batches = small
+    _, topic, encoded, acks, _, batches, transactional_id = small
     version, now_ms = context.api_version, broker.kafka_clock.time_ms()
     find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
     size, no_errors = _RESULT_FORMS[version]
@@ -257,7 +278,10 @@ def handle_small(
         partition: Any = None
         try:
             partition = find(topic, index)
-            outcome = partition.produce(batch, now_ms, acks, broker.runtime)
+            if transactional_id is None:
+                outcome = partition.produce(batch, now_ms, acks, broker.runtime)
+            else:
+                outcome = broker.verification.produce(partition, transactional_id, _operation(version), batch, acks)
         except KafkaError as error:
             outcome = _without_frames(error)
         outcomes.append((index, partition, outcome))
@@ -275,7 +299,7 @@ def _respond_to_small(
     broker: Broker, context: RequestContext, small: Small, outcomes: list[tuple[int, Partition | None, Outcome]]
 ) -> ProduceResponse | Reply[Message | None] | None:
     """Build the response to a small request that has an error or has to wait."""
-    topic, _, acks, timeout_ms, _ = small
+    _, topic, _, acks, timeout_ms, _, _ = small
     topic_response = Topic(partition_responses=[])
     if isinstance(topic, bytes):
         topic_response.topic_id = topic

@@ -14,7 +14,7 @@ from klamm.server.security.authorizer import Authorization
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.network.policies import Policies
-    from klamm.server.network.routes import KnownHeader
+    from klamm.server.network.routes import KnownHeader, Resources
 
 _TOPICS_MAX: Final = 1000
 
@@ -51,7 +51,7 @@ class HeaderPolicies:
                 return None
         return policies
 
-    def allows_topic(self, header: KnownHeader, topic: str | bytes | None) -> bool:
+    def allows_topic(self, header: KnownHeader, topic: Resources) -> bool:
         """Return whether the ACLs fully allow a request for this topic. The caller must call `undisturbed` first."""
         offset = self._broker.metadata.image.offset
         if header.allowed_offset == offset and topic in header.allowed:

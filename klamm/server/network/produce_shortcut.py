@@ -44,3 +44,7 @@ class ProduceShortcut:
     def allows_topic(self, topic: str | bytes) -> bool:
         """Return whether the ACLs allow producing to `topic`. Native code calls this if the node has policies."""
         return self.header.policies.authorizer is None or self._policies.allows_topic(self.header, topic)
+
+    def allows_transactions(self) -> bool:
+        """Return whether a transactional id needs no ACL check. Native code calls this if the node has policies."""
+        return self.header.policies.authorizer is None

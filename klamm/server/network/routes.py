@@ -30,10 +30,12 @@ HandlerResult = Message | bytes | Reply[Any] | Generator[Any, Any, Any] | None
 A handler that may take long is a generator that yields between steps; see `klamm/runtime/steps.py`.
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
+Resources = str | bytes | tuple[str | bytes, str] | None
 SmallRequest = tuple[Any, ...]
 """The parsed fields of a small request that has its API's most common form, for the fast path.
 
-The first item is the name or id of the request's topic, or None.
+The first item is the `Resources` to authorize: the name or id of the request's topic, a pair of that and a
+transactional id, or None.
 """
 ReadSmall = Callable[[memoryview, int, int], SmallRequest | None]
 """A parser for the fast path, which is called with (frame, body offset, version).
@@ -143,7 +145,7 @@ class KnownHeader:
         self.data = data
         self.body_at = body_at
         self.node_policies = self.policies = NO_POLICIES
-        self.allowed: set[str | bytes | None] = set()
+        self.allowed: set[Resources] = set()
         self.allowed_offset = -1
 
 

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from klamm import native
 from klamm.kproto.schema import RecordBytes
-from klamm.log.disk.disk import RealFile
 from klamm.log.partition import validation
 
 if TYPE_CHECKING:
@@ -24,10 +22,8 @@ class LocalCoordinatorPartition:
 
     def append(self, batch: bytes) -> tuple[int, int]:
         """Append one batch and return its first and last offset. Raises KafkaError."""
-        buffer = bytearray(batch)
-        if native.IS_ON and (offsets := native.c.append_own(self._partition, buffer, RealFile)) is not None:
-            return offsets
-        appended = self._partition.append(memoryview(buffer), self._clock.time_ms(), origin=validation.COORDINATOR)
+        buffer = memoryview(bytearray(batch))
+        appended = self._partition.append(buffer, self._clock.time_ms(), origin=validation.COORDINATOR)
         self._partition.wake_followers()  # this append may come from a timer, not from a read event
         return appended.base_offset, appended.last_offset
 

@@ -10,17 +10,19 @@ import heapq
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
+from klamm import native
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.log.disk.disk import RealFile
 from klamm.log.partition import validation
-from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
-from klamm.log.partition.record_checks import TakesLong
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES, Appended
+from klamm.log.partition.record_checks import TakesLong, open_small
 from klamm.runtime.reply import Reply
 from klamm.server.replication.replica import Replica, Wakeable
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.log.partition.partition_log import Appended, PartitionLog
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.runtime import Runtime
     from klamm.server.replication.isr import IsrChange, Replication
 
@@ -151,8 +153,11 @@ class Partition(Replica):
         INVALID_TOPIC_EXCEPTION if a client writes to an internal topic, or with an error from the log. If `at_once` is
         true and validation would be slow, raises TakesLong.
         """
-        if self.is_internal and origin == validation.CLIENT:
+        is_client = origin == validation.CLIENT
+        if is_client and self.is_internal:
             raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, f"only brokers can write to {self.topic}")
+        if native.IS_ON and (done := native.c.append(self, batches, now_ms, is_client, RealFile, open_small, Appended)):
+            return done
         if acks == -1 and self.min_insync_replicas > len(self.isr):
             raise KafkaError(errors.NOT_ENOUGH_REPLICAS)
         appended = self.log.append_as_leader(batches, self.leader_epoch, now_ms=now_ms, origin=origin, at_once=at_once)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import RecordBytes, Struct
     from klamm.server.broker import Broker
-    from klamm.server.network.routes import HandlerResult, Route
+    from klamm.server.network.routes import HandlerResult, Resources, Route
 
 _ERRORS: Final = {
     ResourceType.TOPIC: errors.TOPIC_AUTHORIZATION_FAILED,
@@ -101,8 +101,15 @@ class Authorization:
         self._refused: list[_Refused] = []
         self._lists: list[tuple[AccessCheck, int]] = []
 
-    def allows_topic(self, topic: str | bytes | None) -> bool:
-        """Return whether a small request for one topic, given by name or id, is fully authorized."""
+    def allows_topic(self, topic: Resources) -> bool:
+        """Return whether a small request for one topic, given by name or id, is fully authorized.
+
+        For a transactional Produce request, `topic` is a pair of the topic and the transactional id.
+        """
+        if isinstance(topic, tuple):
+            if self._is_refused(Operation.WRITE, Resource(ResourceType.TRANSACTIONAL_ID, topic[1])):
+                return False
+            topic = topic[0]
         for check in self._route.row.access:
             if check.type is ResourceType.TOPIC and topic is not None:
                 name = self._topic_name(topic) if isinstance(topic, bytes) else topic

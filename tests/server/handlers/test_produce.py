@@ -29,6 +29,7 @@ NAMES = ["t", "ß" * 40, "n" * 126, "n" * 127]
 Asked = ProduceRequest.TopicProduceData
 AskedPartition = Asked.PartitionProduceData
 BATCH = bytes(LogHarness().batch(3))
+TRANSACTIONAL = bytes(LogHarness().batch(1, producer_id=8, producer_epoch=0, base_sequence=0, transactional=True))
 BATCHES = [
     BATCH,
     bytes(LogHarness().batch(1, producer_id=7, producer_epoch=0, base_sequence=0)),
@@ -36,6 +37,8 @@ BATCHES = [
     bytes(LogHarness().batch(1, size=20_000)),
     bytes(LogHarness().batch(1, size=300_000)),
     bytes(LogHarness().batch(1, timestamp=1 << 60)),
+    TRANSACTIONAL,
+    bytes(LogHarness().batch(1, producer_id=9, producer_epoch=0, base_sequence=0, transactional=True)),
     BATCH[:-1] + b"?",
     BATCH[:30],
     BATCH + BATCH,
@@ -75,9 +78,17 @@ class Served:
             "clock": harness.clock,
             "kafka_clock": harness.clock,
             "runtime": Runtime(harness.clock, new_io=lambda *_: InlineIo()),
+            "verification": self,
         }
+        self.verified: list[tuple[str, Any]] = []
         self.broker: Any = type("Broker", (), ports)()
         self._by_hand = by_hand
+
+    def produce(self, partition: Partition, transactional_id: str, operation: Any, batch: memoryview, acks: int) -> Any:
+        """Stand in for `TransactionVerification`, which accepts every transaction."""
+        self.verified.append((transactional_id, operation))
+        partition.log.producers.must_verify = False
+        return partition.produce(batch, self.broker.clock.time_ms(), acks, self.broker.runtime)
 
     def send(self, frame: bytes, version: int, body_at: int) -> bytes | str | None:
         """Return the response body, or the error that closes the connection, or None if the fast path declines."""
@@ -165,14 +176,26 @@ def test_by_hand_and_handled(version: int, found: list[ProduceRequest], body_at:
             assert by_hand.log == before
             continue
         assert answer == handled.send(frame, version, body_at)
-        assert by_hand.log == handled.log
+        assert (by_hand.log, by_hand.verified) == (handled.log, handled.verified)
 
 
 @pytest.mark.parametrize("version", range(3, 14))
 @pytest.mark.parametrize("acks", [-1, 1])
 def test_the_common_form_is_served_by_hand(version: int, acks: int) -> None:
-    for records in BATCHES[:-4]:
+    for records in [*BATCHES[:6], BATCHES[8]]:
         assert isinstance(Served(True).send(encoded(plain("t", records, acks), version), version, 0), bytes)
+
+
+@pytest.mark.parametrize("version", range(3, 14))
+@pytest.mark.parametrize("transactional_id", ["", "x", "ß" * 63])
+def test_a_transactional_request_is_served_by_hand(version: int, transactional_id: str) -> None:
+    request, by_hand, handled = plain("t", TRANSACTIONAL), Served(True), Served(False)
+    request.transactional_id = transactional_id
+    assert by_hand.send(encoded(request, version), version, 0) == handled.send(encoded(request, version), version, 0)
+    assert by_hand.verified == handled.verified != []
+    for other in (BATCH, BATCHES[7]):  # not transactional, and of another producer
+        request.topic_data[0].partition_data[1:] = [AskedPartition(index=1, records=other)]
+        assert by_hand.send(encoded(request, version), version, 0) is None
 
 
 @pytest.mark.parametrize("version", range(3, 14))
