@@ -59,6 +59,7 @@ from klamm.kproto.varint import VARINT
 
 _PREFIX = struct.Struct(">qiibI")
 _CHECKED = struct.Struct(">hiqqqhii")  # the part of the header that the CRC covers
+_MARKER = struct.Struct(">B3xB2xhB2xix")  # a marker's record; its deltas, versions and header count are 0
 _INT16 = struct.Struct(">h")
 _INT32 = struct.Struct(">i")
 _INT64 = struct.Struct(">q")
@@ -365,6 +366,14 @@ def build_plain_batch(
     producer_id, epoch = producer or (NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
     checked = _CHECKED.pack(attributes, len(pairs) - 1, timestamp, timestamp, producer_id, epoch, 0, len(pairs))
     return _framed(0, NO_PARTITION_LEADER_EPOCH, checked, body)
+
+
+def build_marker(type_id: int, coordinator_epoch: int, timestamp: int, producer_id: int, producer_epoch: int) -> bytes:
+    """Build the control batch that ends a transaction. `type_id` is CONTROL_COMMIT or CONTROL_ABORT."""
+    attributes = TRANSACTIONAL | CONTROL
+    checked = _CHECKED.pack(attributes, 0, timestamp, timestamp, producer_id, producer_epoch, NO_SEQUENCE, 1)
+    # The lengths of the record, key and value are 16, 4 and 6, as varints.
+    return _framed(0, NO_PARTITION_LEADER_EPOCH, checked, _MARKER.pack(0x20, 0x08, type_id, 0x0C, coordinator_epoch))
 
 
 def _framed(base_offset: int, leader_epoch: int, checked: bytes, body: bytes) -> bytes:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
+from klamm.kproto import apis
 from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.broker_lifecycle import BrokerLifecycle
@@ -29,8 +30,9 @@ if TYPE_CHECKING:
     from klamm.client.channel import Channels
     from klamm.coordinators.groups.group_coordinator import GroupCoordinator
     from klamm.coordinators.shares.share_coordinator import ShareCoordinator
+    from klamm.coordinators.transactions.markers import Failures, Marker
     from klamm.coordinators.transactions.transaction_coordinator import TransactionCoordinator
-    from klamm.kproto.request import RequestContext
+    from klamm.kproto.request import RequestContext, TopicPartition
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.runtime.entropy import Entropy
@@ -105,7 +107,24 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
             config.int("add.partitions.to.txn.retry.backoff.ms"),
             min(config.int("add.partitions.to.txn.retry.backoff.max.ms"), request_timeout_ms),
         ),
+        partial(_confirms_here, broker),
     )
+
+
+def _confirms_here(
+    broker: Broker, transactional_id: str, producer: tuple[int, int], partitions: frozenset[TopicPartition], adds: bool
+) -> bool:
+    if not broker.has_transactions or not broker.transactions.confirms_now(
+        transactional_id, producer, partitions, adds
+    ):
+        return False
+    _count_own(broker, apis.ADD_PARTITIONS_TO_TXN)
+    return True
+
+
+def _count_own(broker: Broker, api_key: int) -> None:
+    """Count a direct call in the metrics, because it replaces a request that a Kafka broker sends to itself."""
+    broker.request_counts.of(api_key, apis.APIS[api_key].high, None).requests += 1
 
 
 def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
@@ -127,22 +146,6 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
             config.int("request.timeout.ms"),
         )
 
-    def new_transactions() -> TransactionCoordinator:
-        # Imported lazily, because only transactions need it.
-        from klamm.coordinators.transactions.transaction_coordinator import (
-            CoordinatorDependencies,
-            TransactionCoordinator,
-        )
-        from klamm.coordinators.transactions.transaction_settings import transaction_settings
-
-        dependencies = CoordinatorDependencies(
-            lambda: partition_count(TRANSACTION_STATE_TOPIC, "transaction.state.log.num.partitions"),
-            lambda: metadata.image,
-            broker.producer_ids.next,
-            lambda broker_id: brokers.open(broker_id, "klamm-node-markers", config.int("request.timeout.ms")),
-        )
-        return TransactionCoordinator(transaction_settings(config), runtime, dependencies)
-
     def new_share_coordinator() -> ShareCoordinator:
         from klamm.coordinators.shares.share_coordinator import ShareCoordinator
         from klamm.coordinators.shares.share_settings import share_settings
@@ -157,7 +160,10 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
     broker.new_groups = lambda: _new_groups(
         broker, lambda: partition_count(GROUP_METADATA_TOPIC, "offsets.topic.num.partitions")
     )
-    broker.new_transactions, broker.new_share_coordinator = new_transactions, new_share_coordinator
+    broker.new_transactions = lambda: _new_transactions(
+        broker, lambda: partition_count(TRANSACTION_STATE_TOPIC, "transaction.state.log.num.partitions")
+    )
+    broker.new_share_coordinator = new_share_coordinator
     broker.new_share_states = new_share_states
 
     def end_offsets(partitions: Iterable[tuple[str, int]]) -> Work[Partitions]:
@@ -166,6 +172,27 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
         return requests.end_offsets(brokers, lambda: metadata.image, partitions, config.int("request.timeout.ms"))
 
     broker.end_offsets = end_offsets
+
+
+def _new_transactions(broker: Broker, partition_count: Callable[[], int]) -> TransactionCoordinator:
+    # Imported lazily, because only transactions need them.
+    from klamm.coordinators.transactions.markers import LocalLeader
+    from klamm.coordinators.transactions.transaction_coordinator import CoordinatorDependencies, TransactionCoordinator
+    from klamm.coordinators.transactions.transaction_settings import transaction_settings
+    from klamm.server.handlers.write_txn_markers import write_markers
+
+    def write_here(markers: Sequence[Marker]) -> Work[Failures]:
+        _count_own(broker, apis.WRITE_TXN_MARKERS)
+        return write_markers(broker, markers)
+
+    dependencies = CoordinatorDependencies(
+        partition_count,
+        lambda: broker.metadata.image,
+        broker.producer_ids.next,
+        lambda node_id: broker.brokers.open(node_id, "klamm-node-markers", broker.config.int("request.timeout.ms")),
+        LocalLeader(broker.node_id, write_here),
+    )
+    return TransactionCoordinator(transaction_settings(broker.config), broker.runtime, dependencies)
 
 
 def _new_groups(broker: Broker, partition_count: Callable[[], int]) -> GroupCoordinator:

@@ -1,31 +1,41 @@
 """Sends transaction markers (WriteTxnMarkers) to partition leaders, retrying until all are written.
 
-At most one request per broker is in flight. Markers that become due meanwhile are batched into the next request.
+At most one request per broker is in flight. Markers that become due meanwhile are batched into the next request. The
+markers for this broker's own partitions are queued in the same way, but are written without a request.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from klamm.coordinators.transactions.transaction import Transaction, TransactionState
 from klamm.kproto import errors
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.request import TopicPartition
 from klamm.kproto.schema import Message
-from klamm.runtime.clock import Clock
 from klamm.runtime.reply import Reply
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.metadata.image.image import MetadataImage
+    from klamm.runtime.runtime import Runtime
+    from klamm.runtime.steps import Work
 
 log = logging.getLogger(__name__)
 
 Marker = WriteTxnMarkersRequest.WritableTxnMarker
+Failures: TypeAlias = Mapping[tuple[int, str, int], int]
+"""The error codes of the markers that were not written, by (producer id, topic, partition)."""
 
 RETRY_MS: Final = 50.0
 MARKERS_PER_REQUEST: Final = 500
+_TOPIC: Final = itemgetter(0)
+_INDEX: Final = itemgetter(1)
 
 _DONE: Final = frozenset(
     {
@@ -47,6 +57,13 @@ class MarkerChannel(Protocol):
 
     def send(self, request: Message) -> Reply[Message]: ...
     def close(self) -> None: ...
+
+
+class LocalLeader(NamedTuple):
+    """The broker that the coordinator runs on. `write` appends markers to its partitions."""
+
+    node_id: int
+    write: Callable[[Sequence[Marker]], Work[Failures]]
 
 
 class EndingTransaction:
@@ -71,13 +88,19 @@ class _PendingMarker(NamedTuple):
 
 
 class _Leader:
-    """The marker queue and connection for one broker."""
+    """The marker queue and connection for one broker. The local broker has no connection."""
 
-    def __init__(self, channel: MarkerChannel) -> None:
+    def __init__(self, channel: MarkerChannel | None) -> None:
         self.channel = channel
         self.unsent: list[_PendingMarker] = []
         self.is_busy = False
         self.has_failed = False
+
+    def take(self) -> list[_PendingMarker]:
+        """Remove the markers for the next request from the queue, and return those that are still needed."""
+        parts = [part for part in self.unsent[:MARKERS_PER_REQUEST] if not part.ending.is_cancelled]
+        del self.unsent[:MARKERS_PER_REQUEST]
+        return parts
 
 
 class TransactionMarkers:
@@ -85,19 +108,19 @@ class TransactionMarkers:
 
     def __init__(
         self,
-        clock: Clock,
-        leader_of: Callable[[str, int], int | None],
+        runtime: Runtime,
+        image: Callable[[], MetadataImage],
         open_channel: Callable[[int], MarkerChannel],
+        local: LocalLeader | None,
         done: Callable[[EndingTransaction], None],
     ) -> None:
         """Create a sender with no pending markers.
 
-        - `leader_of(topic, index)` returns the id of the partition's leader, -1 if it has no leader, or None if the
-          partition is unknown.
-        - `done` is called when all of a transaction's markers are written, possibly from within `begin`.
+        `done` is called when all of a transaction's markers are written, possibly from within `begin`.
         """
-        self._clock, self._leader_of, self._open_channel, self._done = clock, leader_of, open_channel, done
-        self._leaders: dict[int, _Leader] = {}
+        self._clock, self._steps, self._image = runtime.clock, runtime.steps, image
+        self._open_channel, self._local, self._done = open_channel, local, done
+        self._leaders: dict[int, _Leader] = {} if local is None else {local.node_id: _Leader(None)}
         self._to_retry: list[_PendingMarker] = []
         self._is_closed = False
 
@@ -108,7 +131,8 @@ class TransactionMarkers:
     def close(self) -> None:
         self._is_closed = True
         for leader in self._leaders.values():
-            leader.channel.close()
+            if leader.channel is not None:
+                leader.channel.close()
 
     def _route(self, parts: Iterable[_PendingMarker]) -> None:
         """Queue markers for their partitions' current leaders, and send them."""
@@ -116,13 +140,15 @@ class TransactionMarkers:
         for ending, partitions in parts:
             if ending.is_cancelled:
                 continue
+            topics = self._image().topics.by_name
             by_leader: dict[int, list[TopicPartition]] = {}
-            for partition in partitions:
-                leader_id = self._leader_of(*partition)
-                if leader_id is None:
-                    ending.remaining.discard(partition)  # the topic was deleted
-                else:
-                    by_leader.setdefault(leader_id, []).append(partition)
+            for name, rows in groupby(partitions, _TOPIC):
+                known = topics[name].partitions if name in topics else {}
+                for partition in rows:
+                    if (state := known.get(partition[1])) is None:
+                        ending.remaining.discard(partition)  # the topic was deleted
+                    else:
+                        by_leader.setdefault(state.leader, []).append(partition)
             for leader_id, led in by_leader.items():
                 if leader_id < 0:
                     self._retry(_PendingMarker(ending, led))
@@ -138,18 +164,37 @@ class TransactionMarkers:
             self._send(leader)
 
     def _send(self, leader: _Leader) -> None:
-        if leader.is_busy or self._is_closed:
+        if leader.is_busy or self._is_closed or not leader.unsent:
             return
-        parts = [part for part in leader.unsent[:MARKERS_PER_REQUEST] if not part.ending.is_cancelled]
-        del leader.unsent[:MARKERS_PER_REQUEST]
-        if parts:
+        if leader.channel is None:
+            # Not now: the coordinator is in the middle of a command, and its client should get the response first.
+            leader.is_busy = True
+            self._clock.call_soon(partial(self._write_here, leader))
+        elif parts := leader.take():
             leader.is_busy = True
             request = WriteTxnMarkersRequest(markers=[_marker(part) for part in parts])
-            leader.channel.send(request).then(lambda result: self._responded(leader, parts, result))
-        elif leader.unsent:
+            reply = leader.channel.send(request).map(partial(_failures, parts))
+            reply.then(partial(self._responded, leader, parts))
+        else:
             self._send(leader)
 
-    def _responded(self, leader: _Leader, parts: list[_PendingMarker], result: Message | Exception) -> None:
+    def _write_here(self, leader: _Leader) -> None:
+        """Write the markers of all transactions that have ended in the last event loop iteration."""
+        assert self._local is not None
+        if self._is_closed:
+            return
+        parts = leader.take()
+        result: Failures | Reply[Failures] | Exception
+        try:
+            result = self._steps.begin(self._local.write([_marker(part) for part in parts]))
+        except Exception as error:
+            result = error
+        if isinstance(result, Reply):
+            result.then(partial(self._responded, leader, parts))
+        else:
+            self._responded(leader, parts, result)
+
+    def _responded(self, leader: _Leader, parts: list[_PendingMarker], result: Failures | Exception) -> None:
         leader.is_busy = False
         if self._is_closed:
             return
@@ -160,22 +205,17 @@ class TransactionMarkers:
             for part in parts:
                 self._retry(part)
         else:
-            assert isinstance(result, WriteTxnMarkersResponse)
             leader.has_failed = False
-            codes = {
-                (marker.producer_id, topic.name, partition.partition_index): partition.error_code
-                for marker in result.markers
-                for topic in marker.topics
-                for partition in topic.partitions
-            }
             for part in parts:
-                self._written(part, codes)
+                self._written(part, result)
         self._send(leader)
 
-    def _written(self, part: _PendingMarker, codes: dict[tuple[int, str, int], int]) -> None:
+    def _written(self, part: _PendingMarker, failures: Failures) -> None:
         ending, failed = part.ending, []
-        for partition in part.partitions:
-            code = codes.get((ending.transaction.producer_id, *partition), errors.UNKNOWN_SERVER_ERROR)
+        if not failures:
+            ending.remaining.difference_update(part.partitions)
+        for partition in part.partitions if failures else ():
+            code = failures.get((ending.transaction.producer_id, *partition), errors.NONE)
             if code in _DONE:
                 ending.remaining.discard(partition)
             elif code == errors.TRANSACTION_COORDINATOR_FENCED:
@@ -200,6 +240,19 @@ class TransactionMarkers:
             self._route(parts)
 
 
+def _failures(parts: list[_PendingMarker], response: Message) -> Failures:
+    """Return the errors in a leader's response. A partition that the response omits has failed too."""
+    assert isinstance(response, WriteTxnMarkersResponse)
+    codes = {
+        (marker.producer_id, topic.name, partition.partition_index): partition.error_code
+        for marker in response.markers
+        for topic in marker.topics
+        for partition in topic.partitions
+    }
+    keys = [(ending.transaction.producer_id, *partition) for ending, partitions in parts for partition in partitions]
+    return {key: code for key in keys if (code := codes.get(key, errors.UNKNOWN_SERVER_ERROR))}
+
+
 def _marker(part: _PendingMarker) -> Marker:
     transaction = part.ending.transaction
     return Marker(
@@ -207,8 +260,8 @@ def _marker(part: _PendingMarker) -> Marker:
         producer_epoch=transaction.producer_epoch,
         transaction_result=transaction.state is TransactionState.PREPARE_COMMIT,
         topics=[
-            Marker.WritableTxnMarkerTopic(name=topic, partition_indexes=[index for _, index in rows])
-            for topic, rows in groupby(part.partitions, itemgetter(0))
+            Marker.WritableTxnMarkerTopic(name=topic, partition_indexes=list(map(_INDEX, rows)))
+            for topic, rows in groupby(part.partitions, _TOPIC)
         ],
         coordinator_epoch=part.ending.coordinator_epoch,
         transaction_version=transaction.client_version,

@@ -17,6 +17,8 @@ TRANSACTION_RECORD_TYPES: Final = record_types([(TransactionLogKey, TransactionL
 EPOCH_BUMP_SINCE: Final = 2
 """The first transaction.version in which every commit or abort bumps the producer epoch (KIP-890)."""
 NO_PARTITIONS: Final[frozenset[TopicPartition]] = frozenset()
+_TOPIC: Final = itemgetter(0)
+_INDEX: Final = itemgetter(1)
 
 
 class TransactionState(IntEnum):
@@ -86,43 +88,51 @@ class Transaction(NamedTuple):
 
 
 class TransactionRecord(CoordinatorRecord):
-    """A record that also carries `last_producer_epoch`, which stays in memory and is not persisted."""
+    """A record that this coordinator has built.
 
-    last_producer_epoch = -1
+    `transaction` is the state that it stores, which saves converting it back. That state includes
+    `last_producer_epoch`, which stays in memory and is not persisted.
+    """
+
+    transaction: Transaction
 
 
 def record_of(transactional_id: str, transaction: Transaction, transaction_version: int) -> TransactionRecord:
     """Build the record for a transaction's new state. `transaction_version` is the cluster's feature level."""
+    version = 1 if transaction_version >= 1 else 0
+    if not version:  # version 0 lacks these fields
+        transaction = transaction._replace(previous_producer_id=-1, next_producer_id=-1, client_version=0)
+    is_empty = transaction.state is TransactionState.EMPTY
+    if is_empty:
+        transaction = transaction._replace(partitions=NO_PARTITIONS)
     value = TransactionLogValue(
         producer_id=transaction.producer_id,
+        previous_producer_id=transaction.previous_producer_id,
+        next_producer_id=transaction.next_producer_id,
         producer_epoch=transaction.producer_epoch,
         transaction_timeout_ms=transaction.timeout_ms,
         transaction_status=transaction.state,
-        transaction_partitions=None
-        if transaction.state is TransactionState.EMPTY
-        else _by_topic(transaction.partitions),
+        transaction_partitions=None if is_empty else _by_topic(transaction.partitions),
         transaction_last_update_timestamp_ms=transaction.update_ms,
         transaction_start_timestamp_ms=transaction.start_ms,
+        client_transaction_version=transaction.client_version,
     )
-    version = 1 if transaction_version >= 1 else 0
-    if version:
-        value.previous_producer_id = transaction.previous_producer_id
-        value.next_producer_id = transaction.next_producer_id
-        value.client_transaction_version = transaction.client_version
     record = TransactionRecord(TransactionLogKey(transactional_id=transactional_id), value, version)
-    record.last_producer_epoch = transaction.last_producer_epoch
+    record.transaction = transaction
     return record
 
 
 def _by_topic(partitions: frozenset[TopicPartition]) -> list[TransactionLogValue.PartitionsSchema]:
     return [
-        TransactionLogValue.PartitionsSchema(topic=topic, partition_ids=[index for _, index in rows])
-        for topic, rows in groupby(sorted(partitions), itemgetter(0))
+        TransactionLogValue.PartitionsSchema(topic=topic, partition_ids=list(map(_INDEX, rows)))
+        for topic, rows in groupby(sorted(partitions), _TOPIC)
     ]
 
 
 def transaction_of(record: CoordinatorRecord) -> Transaction:
     """Convert a record, which must not be a tombstone, to a `Transaction`."""
+    if isinstance(record, TransactionRecord):
+        return record.transaction
     value = record.value
     assert isinstance(value, TransactionLogValue)
     return Transaction(
@@ -135,6 +145,5 @@ def transaction_of(record: CoordinatorRecord) -> Transaction:
         update_ms=value.transaction_last_update_timestamp_ms,
         previous_producer_id=value.previous_producer_id,
         next_producer_id=value.next_producer_id,
-        last_producer_epoch=record.last_producer_epoch if isinstance(record, TransactionRecord) else -1,
         client_version=value.client_transaction_version,
     )

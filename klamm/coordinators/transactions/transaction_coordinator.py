@@ -13,8 +13,19 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
-from klamm.coordinators.transactions.markers import RETRY_MS, EndingTransaction, MarkerChannel, TransactionMarkers
-from klamm.coordinators.transactions.transaction import TRANSACTION_RECORD_TYPES, InitializedProducer, ProducerEpoch
+from klamm.coordinators.transactions.markers import (
+    RETRY_MS,
+    EndingTransaction,
+    LocalLeader,
+    MarkerChannel,
+    TransactionMarkers,
+)
+from klamm.coordinators.transactions.transaction import (
+    EPOCH_BUMP_SINCE,
+    TRANSACTION_RECORD_TYPES,
+    InitializedProducer,
+    ProducerEpoch,
+)
 from klamm.coordinators.transactions.transaction_listing import (
     DescribedTransaction,
     ListedTransaction,
@@ -70,6 +81,8 @@ class CoordinatorDependencies(NamedTuple):
     """Allocates a producer id. Raises KafkaError while none is available."""
     open_channel: Callable[[int], MarkerChannel]
     """Opens a connection to a broker."""
+    local: LocalLeader | None = None
+    """Writes markers to this broker's own partitions. If it is None, they are sent like all others."""
 
 
 class TransactionCoordinator:
@@ -78,7 +91,7 @@ class TransactionCoordinator:
     def __init__(self, settings: TransactionSettings, runtime: Runtime, deps: CoordinatorDependencies) -> None:
         self._settings, self._image = settings, deps.image
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
-        self._markers = TransactionMarkers(self._clock, self._leader_of, deps.open_channel, self._complete)
+        self._markers = TransactionMarkers(runtime, deps.image, deps.open_channel, deps.local, self._complete)
         self.is_paused = False
         """Whether new transactions are kept from starting.
 
@@ -199,6 +212,25 @@ class TransactionCoordinator:
             partial(_codes, partitions),
         )
 
+    def confirms_now(
+        self, transactional_id: str, producer: tuple[int, int], partitions: frozenset[TopicPartition], adds: bool
+    ) -> bool:
+        """Add or verify partitions that this broker leads. Return whether that has succeeded without any waiting.
+
+        If not, the caller sends AddPartitionsToTxn, which reports the error or waits. Adding twice has no effect.
+        """
+        known = ProducerEpoch(*producer)
+        if adds:
+            code = self.runtime.execute(
+                transactional_id,
+                lambda shard: shard.add_partitions(transactional_id, known, partitions, EPOCH_BUMP_SINCE),
+                _same,
+            )
+            return code == errors.NONE
+        return self.runtime.read(
+            transactional_id, lambda shard: shard.has_committed(transactional_id, known, partitions), _false
+        )
+
     def end(
         self, transactional_id: str, producer: ProducerEpoch, is_commit: bool, client_version: int
     ) -> InitializedProducer | Reply[InitializedProducer]:
@@ -283,11 +315,6 @@ class TransactionCoordinator:
     def _transaction_version(self) -> int:
         return self._image().features.get(TRANSACTION_VERSION, 0)
 
-    def _leader_of(self, topic: str, index: int) -> int | None:
-        known = self._image().topics.by_name.get(topic)
-        partition = None if known is None else known.partitions.get(index)
-        return None if partition is None else partition.leader
-
     def _complete(self, ending: EndingTransaction) -> None:
         """Record a transaction as complete once all its markers are written, retrying if the append fails."""
         if ending.is_cancelled or self.runtime.is_closed:
@@ -335,6 +362,10 @@ def _codes(partitions: frozenset[TopicPartition], code: int) -> Codes:
 
 def _same(code: int) -> int:
     return code
+
+
+def _false(code: int) -> bool:
+    return False
 
 
 def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Entry]:

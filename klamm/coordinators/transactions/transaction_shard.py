@@ -139,6 +139,19 @@ class TransactionShard:
             return transaction._replace(partitions=frozenset(ending.remaining))
         return transaction
 
+    def has_committed(
+        self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition]
+    ) -> bool:
+        """Return whether the producer's open transaction includes `partitions`, and that state is committed."""
+        transaction = self.transactions.get(transactional_id)
+        return (
+            transaction is not None
+            and transaction.state is TransactionState.ONGOING
+            and (transaction.producer_id, transaction.producer_epoch) == producer
+            and partitions <= transaction.partitions
+            and not self._uncommitted.before(transactional_id)
+        )
+
     def committed_ids(self) -> list[str]:
         """Return all ids that may have committed state."""
         return list(dict.fromkeys((*self.transactions, *self._uncommitted.groups())))

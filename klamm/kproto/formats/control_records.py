@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
-
-from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
+from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, build_marker
 from klamm.kproto.schema import ZERO_UUID, Message, Struct, int16, int32, int64, string, uint16, uuid, v
 
 
@@ -24,22 +22,12 @@ class EndTxnMarker(Message, versions="0"):
     coordinator_epoch: int32
 
 
-@lru_cache(maxsize=8)
 def end_of_transaction(
     producer_id: int, producer_epoch: int, coordinator_epoch: int, is_commit: bool, now_ms: int
 ) -> bytes:
-    """Build the control batch that holds a transaction's commit or abort marker.
-
-    The result is cached, because the same batch is written to all partitions of the transaction.
-    """
-    value = b"\x00\x00" + EndTxnMarker(coordinator_epoch=coordinator_epoch).encode(0)
-    return build_batch(
-        [Record(0, now_ms, control_key(CONTROL_COMMIT if is_commit else CONTROL_ABORT), value)],
-        producer_id=producer_id,
-        producer_epoch=producer_epoch,
-        transactional=True,
-        control=True,
-    )
+    """Build the control batch that holds a transaction's commit or abort marker. Its value is an `EndTxnMarker`."""
+    type_id = CONTROL_COMMIT if is_commit else CONTROL_ABORT
+    return build_marker(type_id, coordinator_epoch, now_ms, producer_id, producer_epoch)
 
 
 class KRaftVersionRecord(Message, versions="0", flexible="0+"):

@@ -37,6 +37,7 @@ from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.pending_produce import PendingProduce, Result, accept, must_wait, refuse
 from klamm.server.replication.transaction_partitions import TransactionOperation
+from klamm.server.replication.transaction_verification import producer_of
 
 Topic = ProduceResponse.TopicProduceResponse
 Requested = ProduceRequest.TopicProduceData.PartitionProduceData
@@ -47,6 +48,7 @@ _LEADERS_SINCE: Final = 10
 _ABORTABLE_SINCE: Final = 11
 _ADDS_SINCE: Final = 12
 _IDS_SINCE: Final = 13
+_VERIFIED_AT_ONCE: Final = 128
 
 
 def handle(
@@ -97,6 +99,8 @@ def _in_steps(
         return _respond(acks, _all_failed(request, refused), broker, context)
     now_ms = broker.kafka_clock.time_ms()
     transaction = None if request.transactional_id is None else (request.transactional_id, _operation(version))
+    if transaction is not None and producers and -1 <= acks <= 1:
+        _verify_in_advance(broker, version, transaction[0], by_topic)
     waiting: PendingProduce | None = None
     topics: list[Topic] = []
     for (name, topic_id), partitions in by_topic.items():
@@ -117,6 +121,24 @@ def _in_steps(
     if waiting is not None:
         return waiting.begin(broker.clock, request.timeout_ms)
     return _respond(acks, topics, broker, context)
+
+
+def _verify_in_advance(
+    broker: Broker, version: int, transactional_id: str, by_topic: dict[tuple[str, bytes], dict[int, Requested]]
+) -> None:
+    """Verify a request's transactional batches together if that needs no waiting, so that `_append` need not ask."""
+    if len(by_topic) > _VERIFIED_AT_ONCE or sum(map(len, by_topic.values())) > _VERIFIED_AT_ONCE:
+        return
+    by_id = version >= _IDS_SINCE
+    led = broker.replicas.led(by_id=by_id)
+    writes = [
+        (partition, producer_of(data.records))
+        for (name, topic_id), partitions in by_topic.items()
+        for index, data in partitions.items()
+        if data.records is not None and _attributes(data.records) & records.TRANSACTIONAL
+        if (partition := led.get((topic_id if by_id else name, index)))
+    ]
+    broker.verification.verify_now(transactional_id, _operation(version), writes)
 
 
 def _refused_as_a_whole(version: int, transactional_id: str | None, attributes: set[int]) -> int:
@@ -274,11 +296,12 @@ def handle_small(
     size, no_errors = _RESULT_FORMS[version]
     outcomes: list[tuple[int, Partition | None, Outcome]] = []
     is_done = True
+    is_verified = transactional_id is None or _verify_now(broker, version, transactional_id, topic, batches)
     for index, batch in batches.items():
         partition: Any = None
         try:
             partition = find(topic, index)
-            if transactional_id is None:
+            if is_verified or transactional_id is None:
                 outcome = partition.produce(batch, now_ms, acks, broker.runtime)
             else:
                 outcome = broker.verification.produce(partition, transactional_id, _operation(version), batch, acks)
@@ -293,6 +316,17 @@ def handle_small(
         return _respond_to_small(broker, context, small, outcomes)
     # Append a zero throttle time. Flexible versions also need empty tagged fields before and after it.
     return encoded + (b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0") if acks else None
+
+
+def _verify_now(
+    broker: Broker, version: int, transactional_id: str, topic: str | bytes, batches: dict[int, memoryview]
+) -> bool:
+    """Verify a small request's transactional batches together. Return whether all may be appended now."""
+    led = broker.replicas.led(by_id=version >= _IDS_SINCE)
+    writes = [
+        (partition, producer_of(batch)) for index, batch in batches.items() if (partition := led.get((topic, index)))
+    ]
+    return broker.verification.verify_now(transactional_id, _operation(version), writes)
 
 
 def _respond_to_small(

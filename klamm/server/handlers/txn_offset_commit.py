@@ -66,7 +66,10 @@ def _verify(broker: Broker, version: int, request: TxnOffsetCommitRequest) -> Wo
     except KafkaError as error:
         return coordinator_error(error.code)
     producer = request.producer_id, request.producer_epoch, NO_SEQUENCE
-    verification = broker.verification.verify(partition, request.transactional_id, producer, _operation(version))
+    operation = _operation(version)
+    if broker.verification.verify_now(request.transactional_id, operation, [(partition, producer)]):
+        return errors.NONE
+    verification = broker.verification.verify(partition, request.transactional_id, producer, operation)
     return errors.NONE if verification is None else coordinator_error((yield verification))
 
 

@@ -1,14 +1,17 @@
 """Verifies with the coordinator that a partition is in a transaction before the first batch is appended (KIP-890).
 
 The first batch waits for the result, and later batches of the same producer queue behind it. Batches of other producers
-are not affected.
+are not affected. If this broker is also the coordinator, it can usually confirm all partitions of a request at once,
+and nothing waits.
 """
 
 from __future__ import annotations
 
+import struct
 from collections import deque
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
@@ -18,7 +21,9 @@ from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import TopicPartition
     from klamm.log.partition.partition_log import Appended
+    from klamm.log.producers.producer_state import Verification
     from klamm.runtime.runtime import Runtime
     from klamm.server.config.settings import Settings
     from klamm.server.replication.partition import Partition
@@ -26,6 +31,8 @@ if TYPE_CHECKING:
     from klamm.server.replication.transaction_partitions import TransactionPartitions
 
 _ENABLE: Final = "transaction.partition.verification.enable"
+producer_of: Final[Callable[[records.RecordBytes], Any]] = struct.Struct(f">{records.PRODUCER_ID_AT}xqhi").unpack_from
+"""Returns a batch's (producer id, epoch, first sequence number)."""
 _TO_RETRY: Final = frozenset(
     {
         errors.NETWORK_EXCEPTION,
@@ -66,7 +73,8 @@ class _Waiting(NamedTuple):
     @property
     def producer(self) -> tuple[int, int, int]:
         """The batch's (producer id, epoch, first sequence number)."""
-        return _producer(self.batch)
+        producer: tuple[int, int, int] = producer_of(self.batch)
+        return producer
 
 
 _Key = tuple[bytes, int, int]
@@ -74,7 +82,10 @@ _Key = tuple[bytes, int, int]
 
 
 class TransactionVerification:
-    """Verifies transactional batches on one broker, and queues them while it waits for the coordinator."""
+    """Verifies transactional batches on one broker, and queues them while it waits for the coordinator.
+
+    `confirms_here` is `TransactionCoordinator.confirms_now` of this broker's coordinator.
+    """
 
     def __init__(
         self,
@@ -83,14 +94,43 @@ class TransactionVerification:
         settings: Settings,
         runtime: Runtime,
         retries: RetryLimits,
+        confirms_here: Callable[[str, tuple[int, int], frozenset[TopicPartition], bool], bool] = lambda *_: False,
     ) -> None:
         self._replicas, self._partitions, self._settings = replicas, partitions, settings
         self._runtime, self._clock = runtime, runtime.clock
-        self._retries = retries
+        self._retries, self._confirms_here = retries, confirms_here
         self._queues: dict[_Key, deque[_Waiting]] = {}
 
     def close(self) -> None:
         self._partitions.close()
+
+    def verify_now(
+        self,
+        transactional_id: str,
+        operation: TransactionOperation,
+        writes: Iterable[tuple[Partition, tuple[int, int, int]]],
+    ) -> bool:
+        """Verify one producer's writes together, if that needs no waiting. Return whether all may be appended now.
+
+        A write is a partition and the producer's (id, epoch, first sequence number). If the result is False, use
+        `verify` or `produce` for each write, which report the errors.
+        """
+        adds, now_ms = operation is TransactionOperation.ADD, self._runtime.kafka_clock.time_ms()
+        queues = self._queues
+        unverified: dict[TopicPartition, Verification] = {}
+        for partition, (producer_id, epoch, sequence) in writes:
+            if producer_id < 0 or (queues and (partition.topic_id, partition.index, producer_id) in queues):
+                return False
+            state = partition.log.producers.begin_verification(
+                producer_id, epoch, sequence, now_ms, begins_at_zero=adds
+            )
+            if state is not None and state.verified_epoch != epoch:
+                unverified[partition.topic, partition.index] = state
+        if unverified and not self._confirms_here(transactional_id, (producer_id, epoch), frozenset(unverified), adds):
+            return False
+        for state in unverified.values():
+            state.verified_epoch = epoch
+        return True
 
     def verify(
         self,
@@ -134,7 +174,7 @@ class TransactionVerification:
 
         An error is a KafkaError, such as NotVerified. It is either raised, or delivered through the returned reply.
         """
-        producer = _producer(batch)
+        producer = producer_of(batch)
         key = partition.topic_id, partition.index, producer[0]
         queue = self._queues.get(key)
         asked = (
@@ -215,11 +255,6 @@ class TransactionVerification:
             appended.then(waiting.later.resolve)
         else:
             waiting.later.resolve(appended)
-
-
-def _producer(batch: memoryview) -> tuple[int, int, int]:
-    producer_id, epoch, sequence = records.HEADER.unpack_from(batch)[9:12]
-    return producer_id, epoch, sequence
 
 
 def _refusal(code: int, operation: TransactionOperation) -> NotVerified:

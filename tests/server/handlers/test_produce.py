@@ -57,6 +57,9 @@ class Replicas:
     def read_done(self) -> None:
         pass
 
+    def led(self, *, by_id: bool) -> dict[tuple[Any, int], Partition]:
+        return {(topic, 0): self.partition for topic in ([TOPIC_ID] if by_id else NAMES)}
+
     def get(self, topic: str, index: int) -> Partition:
         if index or topic not in NAMES:
             raise KafkaError(3)
@@ -89,6 +92,10 @@ class Served:
         self.verified.append((transactional_id, operation))
         partition.log.producers.must_verify = False
         return partition.produce(batch, self.broker.clock.time_ms(), acks, self.broker.runtime)
+
+    def verify_now(self, transactional_id: str, operation: Any, writes: list[Any]) -> bool:
+        self.verified += [(transactional_id, producer) for _, producer in writes]
+        return False
 
     def send(self, frame: bytes, version: int, body_at: int) -> bytes | str | None:
         """Return the response body, or the error that closes the connection, or None if the fast path declines."""
