@@ -16,23 +16,20 @@ import errno
 import logging
 import os
 import socket
-import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
+
+if TYPE_CHECKING:
+    import ssl
 
 log = logging.getLogger(__name__)
 
 BACKLOG: Final = 511
 """The maximum number of connections that the system queues until they are accepted."""
-HANDSHAKE_S: Final = 30.0
-"""The timeout for the TLS handshake."""
-_ALERT_S: Final = 1.0
-"""How long a client gets to read the TLS alert of a failed handshake."""
-_READS_AFTER_ALERT: Final = 16
 _ACCEPTS_PER_TURN: Final = 64
 """The maximum number of connections accepted per event loop iteration, so that new clients do not delay
 existing ones.
@@ -184,60 +181,6 @@ def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
     return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
 
 
-class _Handshake:
-    """Wraps one connection's TLS context in order to send the alert that tells a client why its handshake failed.
-
-    This is needed because asyncio and uvloop close the socket when a handshake fails, and drop the alert that OpenSSL
-    has written.
-    """
-
-    def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
-        self._context, self._socket = context, keep_from_forks(accepted.dup())
-        self._has_sent_alert = False
-
-    @property  # type: ignore[misc]
-    def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
-        """Pretend to be an SSLContext, for uvloop's type check.
-
-        This class is not a real subclass of SSLContext, because that would create an OpenSSL context for each
-        connection.
-        """
-        return ssl.SSLContext
-
-    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any) -> ssl.SSLObject:
-        tls = self._context.wrap_bio(incoming, outgoing, **options)
-
-        def do_handshake() -> None:
-            try:
-                type(tls).do_handshake(tls)
-            except ssl.SSLError as error:
-                # Only OpenSSL's own errors have an alert. If a later check failed, the output would complete the
-                # handshake.
-                if error.errno == ssl.SSL_ERROR_SSL:
-                    with suppress(OSError):
-                        self._has_sent_alert = self._socket.send(outgoing.read()) > 0
-                raise
-            del tls.do_handshake
-
-        tls.do_handshake = do_handshake  # type: ignore[method-assign]
-        return tls
-
-    async def let_client_read_alert(self) -> None:
-        if not self._has_sent_alert:
-            return
-        loop = asyncio.get_running_loop()
-        with suppress(OSError):  # includes TimeoutError
-            async with asyncio.timeout(_ALERT_S):
-                self._socket.shutdown(socket.SHUT_WR)
-                # Closing with unread data resets the connection, and the client may lose the alert.
-                for _ in range(_READS_AFTER_ALERT):
-                    if not await loop.sock_recv(self._socket, 1 << 16):
-                        break
-
-    def close(self) -> None:
-        self._socket.close()
-
-
 class TcpListening:
     """Implements `klamm.runtime.network.Listening` for bound sockets. `factory` creates each connection's protocol."""
 
@@ -250,7 +193,12 @@ class TcpListening:
     ) -> None:
         self.port: int = sockets[0].getsockname()[1]
         self._sockets = sockets
-        self._factory, self._tls = factory, tls
+        self._factory = factory
+        self._tls = None
+        if tls is not None:
+            from klamm.system.tls_layer import TlsAcceptor
+
+            self._tls = TlsAcceptor(tls)
         self._backlog = backlog
         self._loop = asyncio.get_running_loop()
         self._is_serving = False
@@ -374,28 +322,21 @@ class TcpListening:
         connecting.add_done_callback(self._connecting.discard)
 
     async def _connect(self, protocol: asyncio.BaseProtocol, accepted: socket.socket) -> None:
-        handshake = None
+        layer = None
         try:
-            try:
-                accepted.setblocking(False)
-                handshake = None if self._tls is None else _Handshake(self._tls(), accepted)
-                await self._loop.connect_accepted_socket(
-                    lambda: protocol,
-                    accepted,
-                    ssl=cast("ssl.SSLContext | None", handshake),
-                    ssl_handshake_timeout=None if handshake is None else HANDSHAKE_S,
-                )
-            except (OSError, asyncio.CancelledError) as error:  # TLS errors are OSErrors, too
-                accepted.close()
-                protocol.connection_lost(error if isinstance(error, OSError) else None)
-                if handshake is not None and isinstance(error, OSError):
-                    await handshake.let_client_read_alert()
-            except Exception as error:
-                self._cannot_serve(accepted, error)
-                protocol.connection_lost(error)
-        finally:
-            if handshake is not None:
-                handshake.close()
+            accepted.setblocking(False)
+            if self._tls is not None:
+                protocol = layer = self._tls.wrap(protocol)
+            await self._loop.connect_accepted_socket(lambda: protocol, accepted)
+        except (OSError, asyncio.CancelledError) as error:
+            accepted.close()
+            protocol.connection_lost(error if isinstance(error, OSError) else None)
+        except Exception as error:
+            self._cannot_serve(accepted, error)
+            protocol.connection_lost(error)
+        else:
+            if layer is not None:
+                await layer.await_handshake()
 
     def _cannot_serve(self, accepted: socket.socket, error: Exception) -> None:
         accepted.close()

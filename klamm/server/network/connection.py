@@ -51,7 +51,6 @@ _SHORT_READ_BYTES: Final = 8192
 
 No check is needed, because serving this many bytes takes well under a millisecond.
 """
-_PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
@@ -242,7 +241,7 @@ class Connection(Stream):
         if self._slots and not self._postponed:
             self._hooks.half_closed(self)
         self._end_long_poll()
-        return bool(self._slots or self._postponed) and not self.is_encrypted  # TLS has no half-closed connections
+        return bool(self._slots or self._postponed)
 
     def close(self) -> None:
         self._is_ended = True
@@ -258,7 +257,6 @@ class Connection(Stream):
         return self._is_ended and not self.has_eof
 
     def connection_lost(self, exc: Exception | None) -> None:
-        rest = self._unserved() if self.is_encrypted and exc is None and not self._is_ended else deque()
         self.transport = self.shortcut = None
         self._hold(0)
         self._hooks.memory.give(self._postponed_bytes + sum(slot.held_bytes for slot in self._slots))
@@ -266,50 +264,9 @@ class Connection(Stream):
         self._slots.clear()
         self._pending_count = 0
         self._postponed.clear()
-        if rest:
-            self._serve_rest(rest)
-        else:
-            self._hooks.closed(self, exc)
+        self._hooks.closed(self, exc)
         if self.long_poll is not None:
             self.long_poll.follow()
-
-    def _unserved(self) -> deque[RecordBytes]:
-        """Return the unserved Produce requests that a TLS client sent before it closed the connection.
-
-        This is needed only with TLS, where requests may still be buffered in the TLS object. A plaintext transport
-        delivers all requests before it closes.
-        """
-        frames = list(self._postponed)
-        tls = None if self.transport is None else self.transport.get_extra_info("ssl_object")
-        try:
-            while tls is not None and self._frames.error is None:
-                buffer = self._frames.buffer()
-                size = tls.read(len(buffer), buffer)
-                if not size:
-                    break
-                received = self._frames.received(size)
-                if self.on_requests is not None:
-                    self.on_requests(received)
-                frames += [frame if self._frames.owned else bytes(frame) for frame in received]
-        except (OSError, ValueError):  # no more data
-            pass
-        return deque(frame for frame in frames if frame[:2] == _PRODUCE)
-
-    def _serve_rest(self, rest: deque[RecordBytes]) -> None:
-        """Serve a closed connection's remaining requests over several event loop iterations, then report it closed."""
-        try:
-            while rest and not self._is_ended:
-                frame = rest.popleft()
-                self._hooks.serve(self, memoryview(bytearray(frame) if isinstance(frame, bytes) else frame))
-                if rest and self._hooks.is_turn_over():
-                    asyncio.get_running_loop().call_soon(self._serve_rest, rest)
-                    break
-            else:
-                self._hooks.closed(self, None)
-        except Exception as refused:
-            self._hooks.fault(self, refused)
-            self._hooks.closed(self, None)
-        self._hooks.read_done()
 
     def pause_writing(self) -> None:
         self.pause(_PEER)

@@ -250,13 +250,6 @@ class Listener:
             await self._listening.close()
         for connection in list(self._connections.values()):
             connection.close()
-        if self._tls is not None:
-            turn: Reply[None] = Reply()
-            self._clock.call_soon(lambda: turn.resolve(None))
-            await turn.future()  # let each TLS connection send its close_notify
-            for connection in list(self._connections.values()):
-                if not connection.unsent_bytes:
-                    connection.abort()  # otherwise it would wait for the client's close_notify
         if any(connection.unsent_bytes for connection in self._connections.values()):
             self._clock.call_later(_LAST_RESPONSES_MS, self._abort)
 
