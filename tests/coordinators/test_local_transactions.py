@@ -65,6 +65,18 @@ def test_failed_local_markers_are_retried() -> None:
     assert harness.state() == "CompleteCommit"
 
 
+def test_local_markers_that_take_several_steps_are_written_in_one_event_loop_iteration() -> None:
+    """Otherwise the producers' next requests would arrive first, and would have to wait."""
+    harness = LocalHarness()
+    harness.commit(T0)
+    harness.outcomes = [done := Reply()]
+    done.resolve({})
+    harness.clock.call_soon(lambda: states.append(harness.state()))
+    states = []
+    harness.clock.advance(0)
+    assert states == ["CompleteCommit"]
+
+
 @pytest.mark.parametrize("closes", [False, True])
 def test_a_former_coordinator_writes_no_local_markers(closes: bool) -> None:
     harness = LocalHarness()

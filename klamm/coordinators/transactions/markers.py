@@ -168,8 +168,9 @@ class TransactionMarkers:
             return
         if leader.channel is None:
             # Not now: the coordinator is in the middle of a command, and its client should get the response first.
+            # The scheduler runs further steps in the same turn, so the markers precede the clients' next requests.
             leader.is_busy = True
-            self._clock.call_soon(partial(self._write_here, leader))
+            self._steps.queue(partial(self._write_here, leader))
         elif parts := leader.take():
             leader.is_busy = True
             request = WriteTxnMarkersRequest(markers=[_marker(part) for part in parts])

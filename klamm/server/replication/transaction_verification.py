@@ -98,7 +98,7 @@ class TransactionVerification:
     ) -> None:
         self._replicas, self._partitions, self._settings = replicas, partitions, settings
         self._runtime, self._clock = runtime, runtime.clock
-        self._retries, self._confirms_here = retries, confirms_here
+        self._retries, self.confirms_here = retries, confirms_here
         self._queues: dict[_Key, deque[_Waiting]] = {}
 
     def close(self) -> None:
@@ -126,7 +126,7 @@ class TransactionVerification:
             )
             if state is not None and state.verified_epoch != epoch:
                 unverified[partition.topic, partition.index] = state
-        if unverified and not self._confirms_here(transactional_id, (producer_id, epoch), frozenset(unverified), adds):
+        if unverified and not self.confirms_here(transactional_id, (producer_id, epoch), frozenset(unverified), adds):
             return False
         for state in unverified.values():
             state.verified_epoch = epoch
