@@ -21,6 +21,9 @@ def append(
 ) -> _Appended | None:
     """Append a client's or a coordinator's batch to a `Partition`. Returns None to decline."""
 
+def append_fetched(log: object, batches: RecordBytes, leader_epoch: int, real_file: type, /) -> bool:
+    """Append a leader's batches to a follower's `PartitionLog`. Returns False to decline."""
+
 def fetch_small(
     fetch: object,
     partitions: object,
@@ -37,7 +40,8 @@ def serve_produce(shortcut: object, data: memoryview, size: int, out: list[Recor
     """Serve the first frames of `data[:size]`, and send their responses or add them to `out`, which is empty.
 
     Returns the position of the first unserved frame, or -1 if nothing is left to serve, send or wake. The served
-    requests are recorded in `shortcut.log`, unless that is None.
+    requests are recorded in `shortcut.log`, unless that is None. If the first request must wait for followers, no
+    other one is served, and its response goes to `shortcut.wait`.
     """
 
 def log_requests(log: object, frames: list[memoryview], /) -> None:

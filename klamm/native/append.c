@@ -10,8 +10,8 @@
 /* -- checks: each returns 0 to decline, perhaps with an error -- */
 
 /* Checks that the active segment is open, has its indexes and timestamps loaded, and need not be rolled. */
-static int check_segment(Append *append, PyObject *segment, PyObject *config) {
-    append->position = NUMBER(segment, size);
+int check_segment(const Append *append) {
+    PyObject *segment = GET(append->log, active_segment), *config = GET(append->log, config);
     if (append->position <= 0 || GET(segment, _file) == Py_None || GET(segment, _max_timestamp) == Py_None ||
         GET(segment, rolling_timestamp) == Py_None || GET(segment, _offset_index) == Py_None ||
         GET(segment, _time_index) == Py_None)
@@ -30,37 +30,35 @@ int is_online(PyObject *log) {
     return failure == Py_None;
 }
 
-/* Checks that the log has no pending write or truncation, and that this append requires no sync. */
-static int check_log(Append *append, PyObject *log, PyObject *config) {
-    PyObject *flushing = GET(log, flushing), *epochs = GET(GET(log, epochs), _epochs);
+/* Checks that the log is in this epoch, has no pending write or truncation, and that this append requires no sync. */
+int check_log(const Append *append, int64_t leader_epoch) {
+    PyObject *log = append->log, *flushing = GET(log, flushing), *epochs = GET(GET(log, epochs), _epochs);
     Py_ssize_t count = PyList_Size(epochs);
     int64_t synced_offset = NUMBER(flushing, synced_offset);
-    append->first_offset = NUMBER(log, next_offset);
-    if (append->first_offset > INT64_MAX - INT32_MAX)
-        return 0;
-    append->last_offset = append->first_offset + read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
     if (PyList_Size(GET(log, pending_writes)) || PyList_Size(GET(GET(log, truncation), cuts)) ||
-        count <= 0 || as_number(PyList_GetItem(epochs, count - 1)) != NUMBER(append->partition, leader_epoch) ||
+        count <= 0 || as_number(PyList_GetItem(epochs, count - 1)) != leader_epoch ||
         NUMBER(flushing, required_offset) > synced_offset ||
-        append->last_offset - synced_offset >= NUMBER(config, flush_messages) - 1 || PyErr_Occurred())
+        append->last_offset - synced_offset >= NUMBER(GET(log, config), flush_messages) - 1 || PyErr_Occurred())
         return 0;
     return is_online(log);
 }
 
 int check_append(Append *append) {
-    PyObject *partition = append->partition, *log = GET(partition, log), *config = GET(log, config);
-    append->entry = NULL, append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
+    PyObject *partition = append->partition, *log = append->log = GET(partition, log), *config = GET(log, config);
+    int64_t delta = read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
+    append->first_offset = NUMBER(log, next_offset), append->position = NUMBER(GET(log, active_segment), size);
+    if (delta < 0 || append->first_offset > INT64_MAX - INT32_MAX)
+        return 0;
+    append->last_offset = append->first_offset + delta, append->max_timestamp = read_fixed(append->batch + MAX_TIMESTAMP, 8);
     append->is_replicated = GET(partition, replication) != Py_None;
     return read_fixed(append->batch + LENGTH, 4) + 12 == append->size && append->size <= NUMBER(config, max_message_bytes) &&
-           read_fixed(append->batch + LAST_OFFSET_DELTA, 4) >= 0 && GET(config, is_log_append_time) == Py_False &&
-           NUMBER(partition, min_insync_replicas) <= PyObject_Size(GET(partition, isr)) && check_log(append, log, config) &&
-           check_segment(append, GET(log, active_segment), config) && check_producer(append, GET(log, producers)) &&
-           !PyErr_Occurred();
+           GET(config, is_log_append_time) == Py_False && NUMBER(partition, min_insync_replicas) <= PyObject_Size(GET(partition, isr)) &&
+           check_log(append, NUMBER(partition, leader_epoch)) && check_segment(append) && check_producer(append) && !PyErr_Occurred();
 }
 
 /* Mirrors `is_ordinary` in record_checks.py. */
 int check_records(const Append *append, Checking *checking) {
-    PyObject *config = GET(GET(append->partition, log), config);
+    PyObject *config = GET(append->log, config);
     const uint8_t *batch = append->batch;
     int64_t codec = read_fixed(batch + ATTRIBUTES, 2) & ~TRANSACTIONAL, count = read_fixed(batch + COUNT, 4);
     if (read_fixed(batch + BASE_OFFSET, 8) || batch[MAGIC] != 2 || codec < 0 || codec > ZSTD ||
@@ -119,25 +117,30 @@ static int write_directly(const Append *append, PyObject *file, PyObject *real_f
     return is_written;
 }
 
-/* Writes a batch after the end of its log. If a request's first batch fails, this takes the log directory offline, and
- * Python reports that. If a later batch fails, Python acknowledges the earlier batches and then retries it. */
-int write_batch(const Append *append, PyObject *real_file, int is_first) {
-    PyObject *log = GET(append->partition, log), *segment = GET(log, active_segment), *file = GET(segment, _file);
-    write_fixed(append->batch + BASE_OFFSET, 8, append->first_offset);
-    write_fixed(append->batch + LEADER_EPOCH, 4, NUMBER(append->partition, leader_epoch));
-    int is_written = write_directly(append, file, real_file);
-    if (!is_written) {
-        PyObject *bytes = PyBytes_FromStringAndSize((char *)append->batch, append->size);
-        is_written = bytes && has_returned(PyObject_CallMethodObjArgs(file, NAME(pwrite), bytes, GET(segment, size), NULL));
-        Py_XDECREF(bytes);
-    }
-    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* restore it in case Python takes over */
+/* Writes after the end of a log. If a request's first write fails, this takes the log directory offline, and Python
+ * reports that. If a later one fails, Python acknowledges the earlier batches and then retries it. */
+int write_to_log(const Append *append, PyObject *real_file, int is_first) {
+    PyObject *segment = GET(append->log, active_segment), *file = GET(segment, _file);
+    if (write_directly(append, file, real_file))
+        return 1;
+    PyObject *bytes = PyBytes_FromStringAndSize((char *)append->batch, append->size);
+    int is_written = bytes && has_returned(PyObject_CallMethodObjArgs(file, NAME(pwrite), bytes, GET(segment, size), NULL));
+    Py_XDECREF(bytes);
     if (!is_written && PyErr_ExceptionMatches(PyExc_OSError)) {
         if (is_first)
-            report_failure(log);
+            report_failure(append->log);
         else
             PyErr_Clear();
     }
+    return is_written;
+}
+
+/* Writes a leader's batch with its offset and epoch. */
+int write_batch(const Append *append, PyObject *real_file, int is_first) {
+    write_fixed(append->batch + BASE_OFFSET, 8, append->first_offset);
+    write_fixed(append->batch + LEADER_EPOCH, 4, NUMBER(append->partition, leader_epoch));
+    int is_written = write_to_log(append, real_file, is_first);
+    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* restore it in case Python takes over */
     return is_written;
 }
 
@@ -183,23 +186,29 @@ static void count_in_segment(const Append *append, PyObject *segment) {
     SET(segment, written_size, GET(segment, size));
 }
 
-void count_batch(const Append *append) {
-    PyObject *partition = append->partition, *log = GET(partition, log);
+void count_in_log(const Append *append) {
+    PyObject *log = append->log;
     count_in_segment(append, GET(log, active_segment));
     if (PyErr_Occurred())
         return;
     SET_NUMBER(log, next_offset, append->last_offset + 1);
     SET(log, log_end_offset, GET(log, next_offset));
-    SET_NUMBER(partition, append_count, NUMBER(partition, append_count) + 1);
-    SET_NUMBER(partition, bytes_in, NUMBER(partition, bytes_in) + append->size);
     if (append->entry && !PyErr_Occurred())
         count_in_producer(append, GET(log, producers), GET(log, next_offset));
 }
 
-/* Mirrors `Partition._advance`, and calls that method if there are followers. */
+void count_batch(const Append *append) {
+    SET_NUMBER(append->partition, append_count, NUMBER(append->partition, append_count) + 1);
+    SET_NUMBER(append->partition, bytes_in, NUMBER(append->partition, bytes_in) + append->size);
+    count_in_log(append);
+}
+
+/* Mirrors the end of `Partition._appended`. With followers, it calls `_advance` if that has anything to do. */
 int advance(PyObject *partition) {
-    if (GET(partition, replication) != Py_None)
-        return has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
+    PyObject *replication = GET(partition, replication);
+    if (replication != Py_None)
+        return (GET(partition, are_followers_told) != Py_True || PyTuple_Size(GET(replication, maximal_isr)) < 2) &&
+               !PyErr_Occurred() && has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
     PyObject *log = GET(partition, log);
     SET(log, high_watermark, GET(log, log_end_offset));
     update_last_stable_offset(log, GET(log, log_end_offset));
@@ -232,7 +241,7 @@ PyObject *native_append(PyObject *Py_UNUSED(module), PyObject *const *arguments,
         count_batch(&append);
     if (is_appended && !PyErr_Occurred()) {
         PyObject *fields = Py_BuildValue("((LLiOOO))", (long long)append.first_offset, (long long)append.last_offset, -1,
-                                         GET(GET(append.partition, log), log_start_offset), Py_None, Py_False);
+                                         GET(append.log, log_start_offset), Py_None, Py_False);
         if ((appended = new_tuple((PyTypeObject *)arguments[6], fields)))
             advance(append.partition);
     }

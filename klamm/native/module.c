@@ -1,12 +1,13 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 11 /* as in __init__.py */
+#define FORM 12 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
 static PyMethodDef methods[] = {
-    FUNCTION(walk), FUNCTION(crc32c), FUNCTION(append), FUNCTION(serve_produce), FUNCTION(fetch_small),
-    FUNCTION(log_requests), FUNCTION(log_response), FUNCTION(produce_outline), FUNCTION(batch_headers),
+    FUNCTION(walk), FUNCTION(crc32c), FUNCTION(append), FUNCTION(append_fetched), FUNCTION(serve_produce),
+    FUNCTION(fetch_small), FUNCTION(log_requests), FUNCTION(log_response), FUNCTION(produce_outline),
+    FUNCTION(batch_headers),
     {NULL, NULL, 0, NULL},
 };
 

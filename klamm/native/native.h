@@ -133,9 +133,10 @@ enum {
 enum { ZSTD = 4, CODEC_MASK = 7, TRANSACTIONAL = 0x10, CONTROL = 0x20 };
 
 /* A batch to append to a partition. The caller sets `partition`, `batch`, `size` and `is_client`, and `check_append`
- * the rest. `entry` is the producer's `ProducerStateEntry`, or NULL if the batch has no producer. */
+ * the rest. `entry` is the producer's `ProducerStateEntry`, or NULL if the batch has no producer. A follower's batch
+ * has no `partition`. */
 typedef struct {
-    PyObject *partition, *entry;
+    PyObject *partition, *log, *entry;
     uint8_t *batch;
     int64_t size, first_offset, last_offset, max_timestamp, position;
     int is_client, is_replicated;
@@ -153,15 +154,21 @@ static inline int has_attribute(const Append *append, int bits) {
 
 int is_online(PyObject *log);
 void report_failure(PyObject *log); /* takes the log's directory offline because of the current OSError */
+int check_log(const Append *append, int64_t leader_epoch);
+int check_segment(const Append *append);
 int check_append(Append *append);
 int check_records(const Append *append, Checking *checking);
+int write_to_log(const Append *append, PyObject *real_file, int is_first);
 int write_batch(const Append *append, PyObject *real_file, int is_first);
+void count_in_log(const Append *append);
 void count_batch(const Append *append);
 int advance(PyObject *partition); /* advances the high watermark; returns whether requests may need waking */
 PyObject *native_append(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
 /* producers.c */
-int check_producer(Append *append, PyObject *producers);
+int find_producer(Append *append); /* sets `entry`; returns whether the batch has a producer id */
+int check_producer(Append *append);
+int check_copied_producer(Append *append); /* for a follower, which trusts the leader's checks */
 int is_in_open_transaction(const Append *append); /* and no other batch of its producer waits for a verification */
 void count_in_producer(const Append *append, PyObject *producers, PyObject *end_offset);
 void update_last_stable_offset(PyObject *log, PyObject *end_offset);
@@ -181,7 +188,8 @@ PyObject *native_log_response(PyObject *module, PyObject *const *arguments, Py_s
 PyObject *native_produce_outline(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_batch_headers(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
-/* fetch.c and produce.c */
+/* fetch.c, follower.c and produce.c */
+PyObject *native_append_fetched(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_fetch_small(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_serve_produce(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 

@@ -11,7 +11,8 @@ enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 }
 typedef struct {
     PyObject *shortcut;
     Checking checking;
-    int64_t version, acks, served;
+    int64_t version, acks, timeout_ms, served;
+    PyObject *ends; /* a list of (partition, end offset) if the served request must wait for followers, or NULL */
     int is_flexible, has_policies, has_woken, has_transactional_id;
     const uint8_t *producer; /* the id and epoch in the request's first transactional batch, or NULL */
     Reader request;
@@ -65,7 +66,7 @@ static void respond_for(Serving *serving, const Append *append) {
     at = write_fixed(at, 8, append->first_offset);
     at = write_fixed(at, 8, -1); /* no log append time */
     if (serving->version >= 5)
-        at = write_fixed(at, 8, NUMBER(GET(append->partition, log), log_start_offset));
+        at = write_fixed(at, 8, NUMBER(append->log, log_start_offset));
     if (serving->version >= 8) /* no record errors, no message, no tags */
         at = serving->is_flexible ? write_fixed(at, 3, 0x010000) : write_fixed(at, 6, 0xFFFF);
     serving->response = at;
@@ -101,7 +102,7 @@ static int check_partition(Serving *serving, PyObject *topic) {
     Append *append = &serving->appends[serving->count++];
     append->partition = partition, append->batch = batch, append->size = size, append->is_client = 1;
     if (GET(partition, is_internal) != Py_False || NUMBER(partition, _checks_under_way) ||
-        (serving->acks == ACKS_ALL && GET(partition, replication) != Py_None) ||
+        (serving->served && serving->acks == ACKS_ALL && GET(partition, replication) != Py_None) ||
         (has_attribute(append, CODEC_MASK) == ZSTD && serving->version < ZSTD_SINCE) || !check_append(append) ||
         (has_attribute(append, TRANSACTIONAL) && !check_transaction(serving, append)) ||
         !check_records(append, &serving->checking))
@@ -157,6 +158,7 @@ static int check_request(Serving *serving, int64_t correlation_id) {
     int64_t acks = serving->acks = acks_at ? read_fixed(acks_at, 2) : 2, count = take_length(serving, 4);
     if (acks < -1 || acks > 1 || count <= 0)
         return 0;
+    serving->timeout_ms = read_fixed(acks_at + 2, 4);
     uint8_t *begin = serving->response;
     serving->response = write_fixed(begin + 4, 4, correlation_id);
     if (serving->is_flexible)
@@ -176,6 +178,19 @@ static int check_request(Serving *serving, int64_t correlation_id) {
 
 /* -- serving -- */
 
+/* Sets `ends` if the response must wait for followers. */
+static void note_ends(Serving *serving) {
+    int is_replicated = 0;
+    for (Py_ssize_t i = 0; i < serving->count; i++)
+        is_replicated |= serving->appends[i].is_replicated;
+    if (!is_replicated || serving->acks != ACKS_ALL || !(serving->ends = PyList_New(serving->count)))
+        return;
+    for (Py_ssize_t i = 0; i < serving->count; i++) {
+        const Append *append = &serving->appends[i];
+        PyList_SetItem(serving->ends, i, Py_BuildValue("OL", append->partition, (long long)append->last_offset + 1));
+    }
+}
+
 /* Returns 1 if the request is complete, and 0 if it is declined or an error is set. */
 static int serve_request(Serving *serving, int64_t correlation_id) {
     int is_served = check_request(serving, correlation_id);
@@ -187,15 +202,18 @@ static int serve_request(Serving *serving, int64_t correlation_id) {
         serving->has_woken |= advance(serving->appends[i].partition);
     for (Py_ssize_t i = 0; is_served && serving->outline.unread && i < serving->count; i++)
         leave_out(&serving->outline, serving->appends[i].batch + RECORDS, serving->appends[i].size - RECORDS);
+    if (is_served && !PyErr_Occurred())
+        note_ends(serving);
     while (serving->count)
         Py_DECREF(serving->appends[--serving->count].partition);
     return is_served && !PyErr_Occurred();
 }
 
-/* Serves the frames that have the shortcut's header, up to the first one that it declines. */
+/* Serves the frames that have the shortcut's header, up to the first one that it declines. A request that waits for
+ * followers is served only as the first and last one, so that no other response has to be ordered with it. */
 static void serve_frames(Serving *serving, Reader *frames) {
     PyObject *shortcut = serving->shortcut, *header = GET(shortcut, header), *count = GET(header, count);
-    int64_t size_max = NUMBER(shortcut, size_max), served = 0;
+    int64_t size_max = NUMBER(shortcut, size_max);
     char *client;
     Py_ssize_t client_size;
     serving->version = NUMBER(header, version);
@@ -203,7 +221,7 @@ static void serve_frames(Serving *serving, Reader *frames) {
     serving->has_policies = GET(GET(shortcut, broker), policies) != Py_None;
     if (PyErr_Occurred() || PyBytes_AsStringAndSize(GET(header, data), &client, &client_size) < 0)
         return;
-    while (frames->end - frames->at >= 4) {
+    while (frames->end - frames->at >= 4 && !serving->ends) {
         int64_t size = read_fixed(frames->at, 4);
         const uint8_t *frame = frames->at + 4;
         uint8_t *response = serving->response;
@@ -211,7 +229,7 @@ static void serve_frames(Serving *serving, Reader *frames) {
             read_fixed(frame, 4) != serving->version || /* the key of Produce is 0 */
             !are_same(frame + 8, (uint8_t *)client, client_size))
             break;
-        if (!served) {
+        if (!serving->served) {
             if (serving->has_policies && !is_true(PyObject_CallMethodObjArgs(shortcut, NAME(is_undisturbed), NULL)))
                 break;
             serving->checking.now_ms = number_of(PyObject_CallNoArgs(GET(shortcut, now_ms)));
@@ -223,11 +241,10 @@ static void serve_frames(Serving *serving, Reader *frames) {
             break;
         }
         frames->at = frame + size;
-        served++;
+        serving->served++;
     }
-    if (served && !PyErr_Occurred())
-        SET_NUMBER(count, requests, NUMBER(count, requests) + served);
-    serving->served = served;
+    if (serving->served && !PyErr_Occurred())
+        SET_NUMBER(count, requests, NUMBER(count, requests) + serving->served);
 }
 
 /* Mirrors the conditions in `Stream.send_one`. */
@@ -239,6 +256,18 @@ static int can_send_directly(PyObject *shortcut) {
 static void send_directly(PyObject *shortcut, Reader *responses) {
     Py_ssize_t sent = write((int)NUMBER(shortcut, fd), responses->at, (size_t)(responses->end - responses->at));
     responses->at += sent > 0 ? sent : 0;
+}
+
+/* Passes unsent responses to Python: to `ProduceShortcut.wait` if they must wait for followers, or else to `out`. */
+static void hand_over(const Serving *serving, const Reader *responses, PyObject *out) {
+    PyObject *rest = PyBytes_FromStringAndSize((const char *)responses->at, responses->end - responses->at);
+    PyObject *timeout_ms = rest && serving->ends ? PyLong_FromLongLong(serving->timeout_ms) : NULL;
+    if (timeout_ms)
+        has_returned(PyObject_CallMethodObjArgs(serving->shortcut, NAME(wait), rest, serving->ends, timeout_ms, NULL));
+    else if (rest && !serving->ends)
+        PyList_Append(out, rest);
+    Py_XDECREF(rest);
+    Py_XDECREF(timeout_ms);
 }
 
 PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
@@ -264,19 +293,16 @@ PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arg
     }
     serve_frames(&serving, &frames);
     Reader responses = {memory + appends_size, serving.response};
-    int is_sent = responses.at < responses.end && frames.at == frames.end && !PyErr_Occurred() &&
+    int is_sent = responses.at < responses.end && frames.at == frames.end && !serving.ends && !PyErr_Occurred() &&
                   can_send_directly(serving.shortcut);
     if (is_logged && serving.served && !PyErr_Occurred())
         log_produced(GET(serving.shortcut, log), &serving.outline, frames.at, serving.served, &responses, is_sent);
     if (is_sent && !PyErr_Occurred())
         send_directly(serving.shortcut, &responses);
-    if (responses.at < responses.end && !PyErr_Occurred()) {
-        PyObject *rest = PyBytes_FromStringAndSize((const char *)responses.at, responses.end - responses.at);
-        if (rest)
-            PyList_Append(arguments[3], rest);
-        Py_XDECREF(rest);
-    }
-    int is_done = frames.at == frames.end && responses.at == responses.end && !serving.has_woken;
+    if (responses.at < responses.end && !PyErr_Occurred())
+        hand_over(&serving, &responses, arguments[3]);
+    int is_done = frames.at == frames.end && (responses.at == responses.end || serving.ends) && !serving.has_woken;
+    Py_XDECREF(serving.ends);
     Py_ssize_t position = is_done ? -1 : frames.at - (uint8_t *)data.buf;
     PyMem_Free(memory);
     PyBuffer_Release(&data);

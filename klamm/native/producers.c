@@ -47,25 +47,34 @@ static int check_verified(const Append *append, PyObject *producers, int64_t epo
            sequence <= NUMBER(verification, lowest_sequence);
 }
 
-static int check_commit_marker(const Append *append) {
+static int is_commit_marker(const Append *append) {
     const uint8_t *batch = append->batch;
-    return !append->is_client && append->size == MARKER_SIZE && read_fixed(batch + ATTRIBUTES, 2) == (TRANSACTIONAL | CONTROL) &&
-           are_same(batch + RECORDS, COMMIT, sizeof COMMIT) && !batch[MARKER_SIZE - 1] && append->last_offset == append->first_offset &&
-           read_fixed(batch + COORDINATOR_EPOCH, 4) >= number_at(append->entry, ENTRY_COORDINATOR_EPOCH);
+    return append->size == MARKER_SIZE && read_fixed(batch + ATTRIBUTES, 2) == (TRANSACTIONAL | CONTROL) &&
+           are_same(batch + RECORDS, COMMIT, sizeof COMMIT) && !batch[MARKER_SIZE - 1] && append->last_offset == append->first_offset;
 }
 
-int check_producer(Append *append, PyObject *producers) {
-    int64_t id = read_fixed(append->batch + PRODUCER_ID, 8), epoch = read_fixed(append->batch + PRODUCER_EPOCH, 2);
-    if (id < 0)
-        return !has_attribute(append, TRANSACTIONAL | CONTROL);
-    PyObject *key = PyLong_FromLongLong(id);
-    PyObject *entry = append->entry = key ? PyDict_GetItemWithError(GET(producers, producers), key) : NULL;
+int find_producer(Append *append) {
+    int64_t id = read_fixed(append->batch + PRODUCER_ID, 8);
+    PyObject *key = id < 0 ? NULL : PyLong_FromLongLong(id);
+    append->entry = key ? PyDict_GetItemWithError(GET(GET(append->log, producers), producers), key) : NULL;
     Py_XDECREF(key);
-    int64_t known_epoch = number_at(entry, ENTRY_EPOCH);
+    return id >= 0;
+}
+
+int check_copied_producer(Append *append) {
+    return !find_producer(append) || (append->entry && (!has_attribute(append, CONTROL) || is_commit_marker(append)));
+}
+
+int check_producer(Append *append) {
+    if (!find_producer(append))
+        return !has_attribute(append, TRANSACTIONAL | CONTROL);
+    PyObject *entry = append->entry, *producers = GET(append->log, producers);
+    int64_t epoch = read_fixed(append->batch + PRODUCER_EPOCH, 2), known_epoch = number_at(entry, ENTRY_EPOCH);
     if (!entry || epoch < known_epoch)
         return 0;
     if (has_attribute(append, CONTROL))
-        return check_commit_marker(append);
+        return !append->is_client && is_commit_marker(append) &&
+               read_fixed(append->batch + COORDINATOR_EPOCH, 4) >= number_at(entry, ENTRY_COORDINATOR_EPOCH);
     if (append->is_client && !check_sequence(append, epoch != known_epoch))
         return 0;
     if (number_at(entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN)
@@ -74,8 +83,7 @@ int check_producer(Append *append, PyObject *producers) {
 }
 
 int is_in_open_transaction(const Append *append) {
-    return number_at(append->entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN &&
-           !verification_of(append, GET(GET(append->partition, log), producers));
+    return number_at(append->entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN && !verification_of(append, GET(append->log, producers));
 }
 
 /* -- effects -- */
@@ -126,7 +134,7 @@ static int64_t count_in_transaction(const Append *append, PyObject *producers, i
     return append->first_offset;
 }
 
-/* Keeps the undo step of a batch that followers lack. Without followers, the batch is committed at once. */
+/* Keeps the undo step of a batch that is not committed yet. A partition with one replica commits at once. */
 static void count_in_steps(const Append *append, PyObject *producers, PyObject *end_offset) {
     PyObject *steps = GET(producers, _steps);
     if (!append->is_replicated) {

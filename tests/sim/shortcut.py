@@ -3,8 +3,8 @@
     python -m tests.sim.shortcut --seeds 2000 --from N [--sanitize]
 
 Most requests are ordinary, and some are corrupted, duplicated or truncated. Between requests, segments roll, fetches
-wait, settings and leaders change, transactions begin and end, and the disk fails. `--sanitize` compiles the C code with
-AddressSanitizer and UndefinedBehaviorSanitizer.
+wait, followers lag and copy batches, settings and leaders change, transactions begin and end, and the disk fails.
+`--sanitize` compiles the C code with AddressSanitizer and UndefinedBehaviorSanitizer.
 """
 
 from __future__ import annotations
@@ -46,14 +46,18 @@ from klamm.log.partition import validation
 from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Listener
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
+from klamm.server.replication.fetched_partition import Data, FetchedPartition
+from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.system.calls import SYSTEM
 from tests.server.replication import replication_harness
-from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, ReplicationHarness
+from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, LabBroker, ReplicationHarness
 from tests.sim.sim_callbacks import raising_callbacks
 
 NOW_MS = 1_790_000_000_000
 OTHER, OTHER_ID = "n" * 200, b"o" * 16
 PARTITIONS = 3
+"""The partitions of TOPIC that clients use. The log of one more partition serves as a follower of the first."""
+CLIENTS = 5
 SETTINGS = {
     "segment.ms": ["2000", "604800000"],
     "index.interval.bytes": ["0", "300", "4096"],
@@ -75,10 +79,10 @@ SETTINGS = {
 class Client(asyncio.Transport):
     """The transport of a connection, which keeps what the broker sends."""
 
-    def __init__(self, side: Side) -> None:
+    def __init__(self, broker: LabBroker, connection_id: int) -> None:
         super().__init__({"peername": ("127.0.0.1", 1)})
         self.received, self.is_closed, self.is_paused, self.unread = b"", False, False, b""
-        self.connection = Connection(side.broker.listener, len(side.clients) + 1)
+        self.connection = Connection(broker.listener, connection_id)
         self.connection.connection_made(self)
 
     def send(self, data: bytes) -> None:
@@ -113,7 +117,7 @@ class Client(asyncio.Transport):
 
 
 class Side:
-    """One broker with two topics. Its first two clients fetch."""
+    """One broker with two topics. Its first two clients fetch, the next two produce, and the last one is a follower."""
 
     python_dirs: ClassVar[WeakSet] = WeakSet()
 
@@ -128,12 +132,12 @@ class Side:
             mock.patch.object(Listener, "start", return_value=9092),
             mock.patch.object(replication_harness, "MemoryDisk", RealDisk if folder else MemoryDisk),
         ):
-            await self.harness.start(1, dirs=(self.path,))
+            await self.harness.start(1, dirs=(self.path,), replica_lag_time_max_ms="3600000")
         self.broker = self.harness[1]
         broker = self.broker.broker
         broker.kafka_clock = broker.runtime.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
         self.broker.listener.is_turn_over = lambda: False
-        self.harness.create([1], partitions=PARTITIONS)
+        self.harness.create([1], partitions=PARTITIONS + 1)
         partition = m.PartitionRecord(
             partition_id=0, topic_id=OTHER_ID, replicas=[1], isr=[1], removing_replicas=[], adding_replicas=[],
             leader=1, leader_epoch=0, partition_epoch=0, directories=[bytes(15) + b"\1"],
@@ -141,8 +145,8 @@ class Side:
         self.harness.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
         if not self.is_native:
             self.python_dirs.add(self.broker.log().log_dir)
-        for _ in range(4):
-            self.clients.append(Client(self))
+        for _ in range(CLIENTS):
+            self.clients.append(Client(self.broker, len(self.clients) + 1))
 
     def send(self, at: int, data: bytes) -> None:
         native.IS_ON = self.is_native
@@ -349,11 +353,61 @@ class Run:
         index = self.random.randrange(PARTITIONS)
         changes = self.random.choice([
             [{"leader": -1}], [{"leader": -1}, {"leader": 1}], [{"leader": 1}],
-            [{"replicas": [1, 2], "directories": [bytes(15) + b"\1"] * 2, "leader": 1}],
+            *([{"replicas": [1, 2], "isr": isr, "directories": [bytes(15) + b"\1"] * 2, "leader": 1}]
+              for isr in ([1], [1, 2], [1, 2], [1, 2])),
         ])  # fmt: skip
         for side in self.sides:
             for change in changes:
                 side.harness.change(index, **change)
+
+    def follow(self) -> None:
+        """Fetch as broker 2, which acknowledges the records before its offset."""
+        client, row, asked = self.sides[0].clients[4], FetchRequest.FetchTopic, []
+        if client.connection.waiting_apis:
+            return
+        for partition in self.sides[1].broker.replicas:
+            if partition.replication is not None:
+                offset = self.random.randint(partition.high_watermark, partition.log.log_end_offset)
+                offset = self.random.choice([offset, partition.log.log_end_offset])
+                asked.append(
+                    row.FetchPartition(partition=partition.index, fetch_offset=offset, partition_max_bytes=999)
+                )
+        request = FetchRequest(
+            replica_id=2, max_wait_ms=self.random.choice([10**6, 0]), min_bytes=1, session_epoch=-1,
+            topics=[row(topic=TOPIC, partitions=asked)],
+        )  # fmt: skip
+        self.send(4, self.frame(1, 12, request))
+
+    def copy(self) -> None:
+        """Append the first partition's next batches to the last one's log, as a follower does, or truncate it."""
+        source, target = (self.sides[1].broker.log_dirs.get(TOPIC, index) for index in (0, PARTITIONS))
+        if source is None or target is None:  # the disk has failed
+            return
+        if not self.random.randrange(6) and target.log_end_offset:
+            offset = max(0, target.log_end_offset - self.random.randrange(1, 9))
+            for side in self.sides:
+                with suppress(KafkaError):
+                    side.broker.log(PARTITIONS).truncate_to(offset)
+        offset = max(source.log_start_offset, target.next_offset + self.usually(0, -1, 3))
+        try:
+            size = self.random.choice([0, 400, 1 << 20])
+            batches = bytes(source.read(offset, size, max_offset=source.log_end_offset, copied=True).data)
+        except KafkaError:
+            return
+        if not batches:
+            return
+        if self.usually(False, True):
+            batches = self.damaged(batches, self.random.choice([records.ATTRIBUTES_AT, len(batches)])) or batches
+        epoch = self.usually(1 << 20, 0, 1)
+        for side in self.sides:
+            log = side.broker.log(PARTITIONS)
+            fetched = FetchedPartition(FollowedPartition(TOPIC, TOPIC_ID, PARTITIONS, log, 2, epoch, side.told.append))
+            fetched.sent = fetched.position
+            try:
+                with mock.patch.object(native, "IS_ON", side.is_native):
+                    fetched.append(Data(records=batches))
+            except KafkaError as error:
+                side.told.append(error.code)
 
     def use_transaction(self) -> None:
         """Append a coordinator's transactional batch or a marker, for a producer that may be one of the clients."""
@@ -400,7 +454,7 @@ class Run:
                 side.broker.replicas.get(TOPIC, index).delete_records(-1)
 
     def fail_disk(self) -> None:
-        method, request = self.random.choice([("pwrite", self.produce), ("pread", self.fetch)])
+        method, request = self.random.choice([("pwrite", self.produce), ("pwrite", self.copy), ("pread", self.fetch)])
         with mock.patch.object(MemoryFile, method, side_effect=OSError(errno.EIO, "the disk has failed")):
             request()
 
@@ -414,14 +468,15 @@ class Run:
         finally:
             for side in reversed(self.sides):
                 await side.harness.stop()
-        assert self.sides[0].files() == self.sides[1].files()
+        ours, theirs = (side.files() for side in self.sides)
+        assert ours == theirs, [name for name in ours | theirs if ours.get(name) != theirs.get(name)]
 
     def send(self, at: int, *parts: bytes) -> None:
         """Each part is a read event. A producer whose connection is closed gets a new one."""
         for side in self.sides:
             if side.clients[at].is_closed:
                 side.clients.append(side.clients[at])
-                side.clients[at] = Client(side)
+                side.clients[at] = Client(side.broker, len(side.clients) + 1)
             for part in parts:
                 side.send(at, part)
 
@@ -430,9 +485,11 @@ class Run:
         for _ in range(100):
             await asyncio.sleep(0)
             for side in self.sides:
-                for at in range(4):
+                for at in range(CLIENTS):
                     side.send(at, b"")
-            is_paused = any(each.is_paused and not each.is_closed for side in self.sides for each in side.clients[:4])
+            is_paused = any(
+                each.is_paused and not each.is_closed for side in self.sides for each in side.clients[:CLIENTS]
+            )
             if not is_paused and all(side.broker.broker.runtime.steps.is_idle for side in self.sides):
                 break
         ours, theirs = (side.state() for side in self.sides)
@@ -441,7 +498,7 @@ class Run:
 
     async def run(self, steps: int, folder: str | None) -> None:
         kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 12}
-        kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
+        kinds |= {self.follow: 15, self.copy: 15, self.change_leader: 1.5, self.delete_records: 0.5}
         async with self.started(folder):
             for step in range(steps):
                 (kind,) = self.random.choices(list(kinds), list(kinds.values()))
@@ -451,14 +508,17 @@ class Run:
                 await self.compare(step, kind.__name__)
 
 
-def run(seeds: range, steps: int = 150) -> Counter:
+def run(seeds: range, steps: int = 200) -> Counter:
     """Returns how many requests native code has served and declined. Raises AssertionError."""
-    totals, serve, fetch, append = Counter(), native.c.serve_produce, native.c.fetch_small, native.c.append
+    totals, serve, fetch = Counter(), native.c.serve_produce, native.c.fetch_small
+    append, append_fetched = native.c.append, native.c.append_fetched
 
     def counted(shortcut, data: memoryview, size: int, out: list) -> int:
         """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
         before, copy = shortcut.header.count.requests, (ctypes.c_char * size).from_buffer_copy(data)
-        served = serve(shortcut, copy, size, out)
+        with mock.patch.object(type(shortcut), "wait", side_effect=shortcut.wait) as wait:
+            served = serve(shortcut, copy, size, out)
+        totals["waiting for followers"] += wait.call_count
         data[:size] = bytes(copy)
         totals.update(served=shortcut.header.count.requests - before, declined=0 <= served < size)
         return served
@@ -477,7 +537,17 @@ def run(seeds: range, steps: int = 150) -> Counter:
             totals[kinds.get(batch[records.ATTRIBUTES_AT + 1] & ~records.COMPRESSION_MASK, "other batches")] += 1
         return appended
 
-    counters = {"serve_produce": counted, "fetch_small": counted_fetch, "append": counted_append}
+    def counted_copy(log, batches: bytes, *arguments) -> bool:
+        is_appended = append_fetched(log, (ctypes.c_char * len(batches)).from_buffer_copy(batches), *arguments)
+        totals["copies appended" if is_appended else "copies declined"] += 1
+        return is_appended
+
+    counters = {
+        "append_fetched": counted_copy,
+        "serve_produce": counted,
+        "fetch_small": counted_fetch,
+        "append": counted_append,
+    }
     with mock.patch.multiple(native.c, **counters), raising_callbacks():
         for seed in seeds:
             try:

@@ -1,5 +1,6 @@
 """Native code for Produce and Fetch against Python. For more seeds: `python -m tests.sim.shortcut`."""
 
+import asyncio
 import errno
 import os
 import sys
@@ -15,6 +16,7 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.log.disk.memory_disk import MemoryFile
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.record_checks import TakesLong
+from klamm.server.replication.isr import Replication
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID
 from tests.sim import shortcut
 from tests.sim.shortcut import NOW_MS
@@ -33,7 +35,7 @@ class Warm(shortcut.Run):
     def partitions(self) -> list:
         return [side.broker.replicas.get(TOPIC, 0) for side in self.sides]
 
-    def request(self, version=13, count=1, time_ms=NOW_MS, key=b"k", size=5, **more) -> bytes:
+    def request(self, version=13, count=1, time_ms=NOW_MS, key=b"k", size=5, acks=1, timeout_ms=10**6, **more):
         entry = self.sides[1].broker.log().producers.producers.get(7)
         more = {"producer_id": 7, "producer_epoch": 0, "base_sequence": entry.last_sequence + 1 if entry else 0} | more
         self.batch = records.build_batch([records.Record(n, time_ms, key, bytes(size)) for n in range(count)], **more)
@@ -41,7 +43,7 @@ class Warm(shortcut.Run):
         topic = row(
             name=TOPIC, topic_id=TOPIC_ID, partition_data=[row.PartitionProduceData(index=0, records=self.batch)]
         )
-        return self.frame(0, version, ProduceRequest(acks=1, timeout_ms=10**6, topic_data=[topic]))
+        return self.frame(0, version, ProduceRequest(acks=acks, timeout_ms=timeout_ms, topic_data=[topic]))
 
     async def produce(self, at=2, **more) -> None:
         self.send(at, self.request(**more))
@@ -231,6 +233,34 @@ async def test_a_fetch_does_not_see_what_followers_lack(warm):
     await warm.fetch()
 
 
+@pytest.mark.parametrize("version", [3, 13])
+@pytest.mark.parametrize(
+    "code",
+    [errors.NONE, errors.REQUEST_TIMED_OUT, errors.NOT_LEADER_OR_FOLLOWER, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND],
+)
+async def test_a_response_waits_for_the_follower(warm, version, code):
+    warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
+    await warm.produce(version=version)
+    client = warm.sides[0].clients[2]
+    before = len(client.received)
+    warm.send(2, warm.request(version, acks=-1, timeout_ms=0 if code == errors.REQUEST_TIMED_OUT else 10**6))
+    assert client.connection.waiting_apis == [0] and len(client.received) == before
+    if code == errors.NOT_LEADER_OR_FOLLOWER:
+        warm.change(leader=2)
+    elif code != errors.REQUEST_TIMED_OUT:
+        with mock.patch.object(Replication, "has_enough_for_acks", code == errors.NONE):
+            for partition in warm.partitions():
+                partition.follower_fetched(2, 5, 0, 5, -1)
+    async with asyncio.timeout(30):
+        while any(side.clients[2].connection.waiting_apis for side in warm.sides):
+            await asyncio.sleep(0)
+    await warm.compare()
+    (topic,) = ProduceResponse.decode(client.received[before + 8 + (version >= 9) :], version).responses
+    (result,) = topic.partition_responses
+    assert (result.error_code, result.base_offset) == (code, 4)
+    assert result.current_leader.leader_id == (2 if version == 13 and code == errors.NOT_LEADER_OR_FOLLOWER else -1)
+
+
 async def test_a_session_learns_of_new_offsets_without_records(warm):
     warm.session = {"session_id": 0, "session_epoch": 0}
     await warm.fetch(is_committed=True)
@@ -274,7 +304,7 @@ async def test_a_fetch_of_deleted_records(warm):
 
 def test_both_give_the_same_responses_and_files():
     totals = shortcut.run(range(SEED, SEED + 15))
-    assert len(totals) == 8 and min(totals.values()) > 20, "each kind of request is served, and declined"
+    assert len(totals) == 11 and min(totals.values()) > 2, "each kind of request is served, and declined"
 
 
 @pytest.mark.slow

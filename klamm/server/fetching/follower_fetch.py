@@ -41,10 +41,10 @@ def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> Fet
     """Serve a follower's fetch. Raises KafkaError for session errors."""
     replica_id, replica_epoch = follower_of(request, context.api_version)
     by_id = context.api_version >= _TOPIC_IDS_SINCE
-    replicas, now_ms = broker.replicas, broker.clock.monotonic_ms()
+    now_ms = broker.clock.monotonic_ms()
 
     def new_session(session_id: int, by_id: bool, wants: dict[Key, CachedPartition], now_ms: float) -> FollowerSession:
-        return FollowerSession(session_id, by_id, wants, now_ms, replica_id=replica_id, wake_later=replicas.wake_later)
+        return FollowerSession(session_id, by_id, wants, now_ms, replica_id=replica_id, clock=broker.clock)
 
     fetch = broker.fetch_sessions.begin(request, by_id, now_ms, new_session)
     session = fetch.session
@@ -197,6 +197,7 @@ class _FollowerFetch:
             partition = self._find(cached)
         except KafkaError as error:
             return missing(cached.index, error.code)
+        partition.are_followers_told = False
         try:
             code = partition.check_epoch(max(cached.leader_epoch, -1))
             if code:

@@ -12,11 +12,9 @@ from typing import TYPE_CHECKING, Protocol
 from klamm.server.fetching.fetch_sessions import CachedPartition, FetchSession, Key
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from klamm.kproto.messages.fetch import FetchRequest
+    from klamm.runtime.clock import Clock
     from klamm.server.replication.partition import Partition
-    from klamm.server.replication.replica import Wakeable
 
 
 class WaitingFollowerFetch(Protocol):
@@ -98,7 +96,7 @@ class FollowerSession(FetchSession):
     lasts for only one fetch.
     """
 
-    __slots__ = ("_wake_later", "_will_wake", "changed", "last_fetch_ms", "replica_id", "waiting", "was_touched")
+    __slots__ = ("_clock", "_will_wake", "changed", "last_fetch_ms", "replica_id", "waiting", "was_touched")
 
     def __init__(
         self,
@@ -108,7 +106,7 @@ class FollowerSession(FetchSession):
         now_ms: float,
         *,
         replica_id: int,
-        wake_later: Callable[[Wakeable], None],
+        clock: Clock,
     ) -> None:
         super().__init__(session_id, by_id, wants, now_ms)
         self.replica_id = replica_id
@@ -118,7 +116,7 @@ class FollowerSession(FetchSession):
         """When the follower last fetched with a broker epoch that was not stale."""
         self.was_touched = False
         """Whether a partition has changed while no fetch was waiting."""
-        self._wake_later = wake_later
+        self._clock = clock
         self._will_wake = False
 
     def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerPartition:
@@ -136,14 +134,17 @@ class FollowerSession(FetchSession):
         cached.leave()
 
     def touch(self) -> None:
-        """Make the waiting fetch reread its changed partitions at the end of this event loop iteration."""
+        """Make the waiting fetch reread its changed partitions in the next event loop iteration.
+
+        By then, the requests that arrived together on other connections are appended too, so one response has them all.
+        """
         if self.waiting is None:
             self.was_touched = True
         elif not self._will_wake:
             self._will_wake = True
-            self._wake_later(self)
+            self._clock.call_soon(self._wake)
 
-    def wake(self) -> None:
+    def _wake(self) -> None:
         self._will_wake = False
         if self.waiting is not None:
             self.waiting.look()

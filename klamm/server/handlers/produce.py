@@ -19,6 +19,7 @@ objects. `handle` serves all other requests.
 from __future__ import annotations
 
 import struct
+from functools import partial
 from typing import Any, Final
 
 from klamm.kproto import compression, errors, records
@@ -35,7 +36,15 @@ from klamm.server.broker import Broker
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
-from klamm.server.replication.pending_produce import PendingProduce, Result, accept, must_wait, refuse
+from klamm.server.replication.pending_produce import (
+    Ends,
+    FollowerWait,
+    PendingProduce,
+    Result,
+    accept,
+    must_wait,
+    refuse,
+)
 from klamm.server.replication.transaction_partitions import TransactionOperation
 from klamm.server.replication.transaction_verification import producer_of
 
@@ -283,20 +292,19 @@ def _read_old(frame: memoryview, body_at: int) -> Small | None:
     return resources, topic, response_start, acks, timeout_ms, batches, transactional_id
 
 
-def handle_small(
-    broker: Broker, context: RequestContext, small: Small
-) -> ProduceResponse | bytes | Reply[Message | None] | None:
+def handle_small(broker: Broker, context: RequestContext, small: Small) -> ProduceResponse | bytes | Reply[Any] | None:
     """Serve a request that `read_small` has parsed.
 
     The response is the same as from `handle`, but it is usually returned as encoded bytes.
     """
-    _, topic, encoded, acks, _, batches, transactional_id = small
+    _, topic, encoded, acks, timeout_ms, batches, transactional_id = small
     version, now_ms = context.api_version, broker.kafka_clock.time_ms()
     find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
     size, no_errors = _RESULT_FORMS[version]
     outcomes: list[tuple[int, Partition | None, Outcome]] = []
-    is_done = True
     is_verified = transactional_id is None or _verify_now(broker, version, transactional_id, topic, batches)
+    ends: Ends = []
+    is_replicated = False
     for index, batch in batches.items():
         partition: Any = None
         try:
@@ -308,14 +316,30 @@ def handle_small(
         except KafkaError as error:
             outcome = _without_frames(error)
         outcomes.append((index, partition, outcome))
-        if type(outcome) is Appended and outcome.written is None and (acks >= 0 or partition.replication is None):
+        if type(outcome) is Appended and outcome.written is None:
             encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
-        else:
-            is_done = False
-    if not is_done:
+            ends.append((partition, outcome[1] + 1))
+            is_replicated |= partition.replication is not None
+    if len(ends) < len(outcomes):
         return _respond_to_small(broker, context, small, outcomes)
     # Append a zero throttle time. Flexible versions also need empty tagged fields before and after it.
-    return encoded + (b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0") if acks else None
+    encoded += b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0"
+    if acks >= 0 or not is_replicated:
+        return encoded if acks else None
+    return FollowerWait(ends, broker.clock, timeout_ms).map(partial(with_errors, broker, context, encoded))
+
+
+def with_errors(broker: Broker, context: RequestContext, encoded: bytes, codes: list[int]) -> ProduceResponse | bytes:
+    """Add the error codes from a `FollowerWait` to a successful response. Without errors, return it unchanged."""
+    if not any(codes):
+        return encoded
+    response = ProduceResponse.decode(encoded, context.api_version)
+    results = [result for topic in response.responses for result in topic.partition_responses]
+    for result, code in zip(results, codes, strict=True):
+        result.error_code = code
+    if context.api_version >= _LEADERS_SINCE:
+        _name_leaders(response, broker, context)
+    return response
 
 
 def _verify_now(

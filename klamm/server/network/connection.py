@@ -367,6 +367,13 @@ class Connection(Stream):
         else:
             slot.response = response
 
+    def expect(self, api_key: int) -> Callable[[Encoded | Exception], None]:
+        """Queue a response to a request that native code has served, and return the function that completes it."""
+        slot = _Slot(api_key, 0)
+        self._slots.append(slot)
+        self._pending_count += 1
+        return partial(self._resolved, slot)
+
     def _must_wait(self, frame: RecordBytes) -> bool:
         """Return whether a request must wait for the pending requests' responses."""
         if not self._pending_count:

@@ -7,15 +7,23 @@ slots of `ProduceShortcut` directly, so that it rarely has to call into Python.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
+from klamm.kproto import apis
 from klamm.log.disk.disk import RealFile
 from klamm.log.partition.record_checks import open_small
+from klamm.server.handlers.produce import with_errors
+from klamm.server.network.responses import encode_response
+from klamm.server.replication.pending_produce import Ends, FollowerWait
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.header_policies import HeaderPolicies
+    from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader
 
 
@@ -23,7 +31,7 @@ class ProduceShortcut:
     """The state that the native code needs to serve the Produce requests of one connection that share a header."""
 
     __slots__ = (
-        "_policies", "broker", "fd", "header", "log", "now_ms", "open_small", "partitions", "real_file",
+        "_expect", "_policies", "broker", "fd", "header", "log", "now_ms", "open_small", "partitions", "real_file",
         "size_max", "unsent_bytes",
     )  # fmt: skip
 
@@ -35,7 +43,7 @@ class ProduceShortcut:
         if connection.transport is not None and self.fd >= 0:
             self.unsent_bytes = connection.transport.get_write_buffer_size
         self.open_small, self.real_file = open_small, RealFile
-        self.log = connection.log
+        self.log, self._expect = connection.log, connection.expect
 
     def is_undisturbed(self) -> bool:
         """Return whether no quota, fault rule or observer applies. Native code calls this if the node has policies."""
@@ -48,3 +56,21 @@ class ProduceShortcut:
     def allows_transactions(self) -> bool:
         """Return whether a transactional id needs no ACL check. Native code calls this if the node has policies."""
         return self.header.policies.authorizer is None
+
+    def wait(self, response: bytes, ends: Ends, timeout_ms: int) -> None:
+        """Send `response`, a whole frame, once the followers have its batches. Native code calls this for acks=all."""
+        FollowerWait(ends, self.broker.clock, timeout_ms).then(
+            partial(self._respond, self._expect(apis.PRODUCE), response)
+        )
+
+    def _respond(self, send: Callable[[Encoded], None], response: bytes, codes: Any) -> None:
+        if not any(codes):
+            send([response])
+            return
+        header = self.header
+        has_tags = header.version >= header.route.tagged_from
+        failed = with_errors(self.broker, header.context, response[8 + has_tags :], codes)
+        assert not isinstance(failed, bytes)
+        if (watch := self.broker.request_counts.watch) is not None:
+            watch(header.context, failed)
+        send(encode_response(failed, header.version, int.from_bytes(response[4:8], signed=True), has_tags))

@@ -8,7 +8,9 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from klamm import native
 from klamm.kproto.messages.fetch import FetchResponse
+from klamm.log.disk.disk import RealFile
 from klamm.server.replication import following
 from klamm.server.replication.following import State
 
@@ -82,6 +84,8 @@ class FetchedPartition:
     def append(self, data: Data) -> Reply[None] | None:
         """Append the records of a Fetch response. Return a reply for the write if it is still in progress, or None."""
         assert self.sent is not None and data.records
+        if native.IS_ON and native.c.append_fetched(self.partition.log, data.records, self.sent[0], RealFile):
+            return None
         appended = self.partition.log.append_as_follower(data.records, self.sent[0])
         return None if appended is None else appended.written
 

@@ -81,6 +81,7 @@ class Partition(Replica):
         "_low_waiters",
         "_resigned_code",
         "append_count",
+        "are_followers_told",
         "bytes_in",
         "failed_append_count",
         "first_offset",
@@ -122,6 +123,11 @@ class Partition(Replica):
         self.replication = replication
         self.followers: dict[int, Watcher] = {}
         """The fetch sessions of followers, by broker id."""
+        self.are_followers_told = False
+        """Whether the followers' sessions were told of an append, and none of them has read this partition since.
+
+        Further appends need not tell them again.
+        """
         self._context = context
         self._acks: list[tuple[int, int, Callable[[int], None]]] = []
         self._acks_count = self._checks_under_way = 0
@@ -180,10 +186,10 @@ class Partition(Replica):
     def _appended(self, appended: Appended, size: int) -> Appended:
         self.append_count += 1
         self.bytes_in += size
-        if appended.written is None:
-            self._advance()
-        else:
+        if appended.written is not None:
             appended.written.then(self._written)
+        elif self.replication is None or not self.are_followers_told or len(self.replication.maximal_isr) < 2:
+            self._advance()  # otherwise only a follower's fetch can advance the high watermark
         return appended
 
     def produce(self, batches: memoryview, now_ms: int, acks: int, runtime: Runtime) -> Appended | Reply[Appended]:
@@ -238,6 +244,7 @@ class Partition(Replica):
     def _advance(self) -> None:
         """Notify followers that the log has grown. If there are no followers, advance the high watermark at once."""
         if self.replication is not None:
+            self.are_followers_told = True
             for follower in self.followers.values():
                 follower.on_append()
             self.advance()

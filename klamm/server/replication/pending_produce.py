@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
+Ends = list[tuple["Partition", int]]
 
 _BEFORE_THE_LOG: Final = frozenset(
     {
@@ -218,3 +219,38 @@ class PendingProduce:
             self.reply.resolve(self._respond())
         except Exception as error:
             self.reply.resolve(error)
+
+
+class FollowerWait(Reply[list[int]]):
+    """Waits until the followers have the batches of an acks=all request, and resolves with their error codes.
+
+    This is the cheap alternative to `PendingProduce` for a request whose batches are all written, and whose response is
+    already encoded. `ends` has the (partition, end offset) of each batch.
+    """
+
+    __slots__ = ("_codes", "_missing", "_timer")
+
+    def __init__(self, ends: Ends, clock: Clock, timeout_ms: int) -> None:
+        Reply.__init__(self)
+        self._missing = len(ends)
+        self._codes = [errors.REQUEST_TIMED_OUT] * self._missing
+        self._timer: Timer | None = None
+        for position, (partition, end_offset) in enumerate(ends):
+            if partition.replication is None:
+                self._complete(position, errors.NONE)
+            else:
+                partition.when_replicated(end_offset, partial(self._complete, position))
+        if self._missing:
+            self._timer = clock.call_later(timeout_ms if timeout_ms > 0 else 0, self._expire)
+
+    def _complete(self, position: int, code: int) -> None:
+        self._codes[position] = code
+        self._missing -= 1
+        if not self._missing:
+            if self._timer is not None:
+                self._timer.cancel()
+            self.resolve(self._codes)
+
+    def _expire(self) -> None:
+        self._timer = None
+        self.resolve(self._codes.copy())

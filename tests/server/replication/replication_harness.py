@@ -31,7 +31,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
 from klamm.runtime.network import TcpNetwork
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.runtime import Runtime
 from klamm.server.broker import Broker
 from klamm.server.config.broker_config import BrokerConfig
@@ -163,7 +163,7 @@ class LabBroker:
         assert small is not None
         answer: Any = produce.handle_small(self.broker, self.context(apis.PRODUCE, 13), small)
         self.replicas.read_done()
-        return _future(ProduceResponse.decode(answer, 13) if type(answer) is bytes else answer)
+        return _future(mapped(answer, lambda body: ProduceResponse.decode(body, 13) if type(body) is bytes else body))
 
     async def produced(self, data: bytes | None = None, **more: Any) -> Produced:
         return (await self.produce(data, **more)).responses[0].partition_responses[0]
