@@ -273,7 +273,10 @@ class GroupCoordinator:
 
         The work is split into short steps, so that it does not block the event loop.
         """
-        return PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).in_steps()
+        return self._prepared(request).in_steps()
+
+    def _prepared(self, request: OffsetCommitRequest) -> PreparedCommit:
+        return PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes)
 
     def commit_offsets(
         self, context: RequestContext, request: OffsetCommitRequest, prepared: PreparedCommit | None = None
@@ -282,10 +285,7 @@ class GroupCoordinator:
 
         The caller must have filled in the name of each topic in the request, and its id if that is known.
         """
-        ready = (
-            prepared
-            or PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).at_once()
-        )
+        ready = prepared or self._prepared(request).at_once()
         return self.runtime.execute(
             request.group_id,
             lambda shard: shard.commit_offsets(context.api_version, request, ready),
@@ -293,15 +293,16 @@ class GroupCoordinator:
         )
 
     def commit_in_transaction(
-        self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit, producer: Producer
+        self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit | None, producer: Producer
     ) -> OffsetCommitResponse | Reply[OffsetCommitResponse]:
         """Serve a TxnOffsetCommit that was converted to an OffsetCommit.
 
         The caller must verify the transaction first.
         """
+        ready = prepared or self._prepared(request).at_once()
         return self.runtime.execute(
             request.group_id,
-            lambda shard: shard.offsets.commit_in_transaction(api_version, request, prepared, producer),
+            lambda shard: shard.offsets.commit_in_transaction(api_version, request, ready, producer),
             partial(commit_error, request),
         )
 

@@ -13,7 +13,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
-from klamm.coordinators.transactions.transaction import Transaction, TransactionState
+from klamm.coordinators.transactions.transaction import Transaction, TransactionState, by_topic
 from klamm.kproto import errors
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.request import TopicPartition
@@ -35,7 +35,6 @@ Failures: TypeAlias = Mapping[tuple[int, str, int], int]
 RETRY_MS: Final = 50.0
 MARKERS_PER_REQUEST: Final = 500
 _TOPIC: Final = itemgetter(0)
-_INDEX: Final = itemgetter(1)
 
 _DONE: Final = frozenset(
     {
@@ -261,8 +260,8 @@ def _marker(part: _PendingMarker) -> Marker:
         producer_epoch=transaction.producer_epoch,
         transaction_result=transaction.state is TransactionState.PREPARE_COMMIT,
         topics=[
-            Marker.WritableTxnMarkerTopic(name=topic, partition_indexes=list(map(_INDEX, rows)))
-            for topic, rows in groupby(part.partitions, _TOPIC)
+            Marker.WritableTxnMarkerTopic(name=topic, partition_indexes=indexes)
+            for topic, indexes in by_topic(part.partitions)
         ],
         coordinator_epoch=part.ending.coordinator_epoch,
         transaction_version=transaction.client_version,

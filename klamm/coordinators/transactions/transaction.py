@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import struct
+from collections.abc import Sequence
 from enum import IntEnum
+from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, record_types
+from klamm.kproto.codec_writer import write_uvarint
 from klamm.kproto.formats.transaction_records import TransactionLogKey, TransactionLogValue
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
@@ -19,6 +23,10 @@ EPOCH_BUMP_SINCE: Final = 2
 NO_PARTITIONS: Final[frozenset[TopicPartition]] = frozenset()
 _TOPIC: Final = itemgetter(0)
 _INDEX: Final = itemgetter(1)
+_HEAD: Final = struct.Struct(">hqhib").pack
+_TIMES: Final = struct.Struct(">qqB").pack  # and the number of tagged fields
+_LONG_TAG: Final = struct.Struct(">BBq").pack
+_SHORT_TAG: Final = struct.Struct(">BBh").pack
 
 
 class TransactionState(IntEnum):
@@ -39,6 +47,7 @@ class TransactionState(IntEnum):
         return _TEXTS[self]
 
 
+_EMPTY: Final = TransactionState.EMPTY
 _TEXTS: Final = {state: state.name.title().replace("_", "") for state in TransactionState}
 STATES: Final = {text: state for state, text in _TEXTS.items()}
 
@@ -88,10 +97,9 @@ class Transaction(NamedTuple):
 
 
 class TransactionRecord(CoordinatorRecord):
-    """A record that this coordinator has built.
+    """A record that this coordinator has built. It has no `value`, only `as_bytes` and the state that they encode.
 
-    `transaction` is the state that it stores, which saves converting it back. That state includes
-    `last_producer_epoch`, which stays in memory and is not persisted.
+    That state includes `last_producer_epoch`, which stays in memory and is not persisted.
     """
 
     transaction: Transaction
@@ -99,41 +107,88 @@ class TransactionRecord(CoordinatorRecord):
 
 def record_of(transactional_id: str, transaction: Transaction, transaction_version: int) -> TransactionRecord:
     """Build the record for a transaction's new state. `transaction_version` is the cluster's feature level."""
-    version = 1 if transaction_version >= 1 else 0
-    if not version:  # version 0 lacks these fields
-        transaction = transaction._replace(previous_producer_id=-1, next_producer_id=-1, client_version=0)
-    is_empty = transaction.state is TransactionState.EMPTY
-    if is_empty:
+    if transaction.state is _EMPTY:
         transaction = transaction._replace(partitions=NO_PARTITIONS)
-    value = TransactionLogValue(
+    if transaction_version >= 1:
+        version, value = 1, _encode(transaction)
+    else:
+        transaction = transaction._replace(previous_producer_id=-1, next_producer_id=-1, client_version=0)
+        version, value = 0, b"\0\0" + log_value(transaction).encode(0)
+    key, encoded_key = _key(transactional_id)
+    record = tuple.__new__(TransactionRecord, (key, None, version, None, (encoded_key, value)))
+    record.transaction = transaction
+    return record
+
+
+def log_value(transaction: Transaction) -> TransactionLogValue:
+    """Convert a state to the value of its record."""
+    topics = [
+        TransactionLogValue.PartitionsSchema(topic=topic, partition_ids=indexes)
+        for topic, indexes in by_topic(sorted(transaction.partitions))
+    ]
+    return TransactionLogValue(
         producer_id=transaction.producer_id,
         previous_producer_id=transaction.previous_producer_id,
         next_producer_id=transaction.next_producer_id,
         producer_epoch=transaction.producer_epoch,
         transaction_timeout_ms=transaction.timeout_ms,
         transaction_status=transaction.state,
-        transaction_partitions=None if is_empty else _by_topic(transaction.partitions),
+        transaction_partitions=None if transaction.state is _EMPTY else topics,
         transaction_last_update_timestamp_ms=transaction.update_ms,
         transaction_start_timestamp_ms=transaction.start_ms,
         client_transaction_version=transaction.client_version,
     )
-    record = TransactionRecord(TransactionLogKey(transactional_id=transactional_id), value, version)
-    record.transaction = transaction
-    return record
 
 
-def _by_topic(partitions: frozenset[TopicPartition]) -> list[TransactionLogValue.PartitionsSchema]:
-    return [
-        TransactionLogValue.PartitionsSchema(topic=topic, partition_ids=list(map(_INDEX, rows)))
-        for topic, rows in groupby(sorted(partitions), _TOPIC)
-    ]
+def by_topic(partitions: Sequence[TopicPartition]) -> list[tuple[str, list[int]]]:
+    """Group sorted partitions into (topic, partition indexes)."""
+    return [(topic, list(map(_INDEX, rows))) for topic, rows in groupby(partitions, _TOPIC)]
 
 
-def transaction_of(record: CoordinatorRecord) -> Transaction:
-    """Convert a record, which must not be a tombstone, to a `Transaction`."""
+def _encode(transaction: Transaction) -> bytes:
+    """Encode `log_value(transaction)` in version 1, after that version.
+
+    Each transaction has at least three records, and this is four times as fast as building and encoding a message.
+    """
+    producer_id, epoch, timeout_ms, state, partitions, start_ms, update_ms, previous_id, next_id, _, client = (
+        transaction
+    )
+    tags = []
+    if previous_id != -1:
+        tags.append(_LONG_TAG(0, 8, previous_id))
+    if next_id != -1:
+        tags.append(_LONG_TAG(1, 8, next_id))
+    if client:
+        tags.append(_SHORT_TAG(2, 2, client))
+    topics = b"\0" if state is _EMPTY else _encode_partitions(partitions)
+    head = _HEAD(1, producer_id, epoch, timeout_ms, state)
+    return b"".join((head, topics, _TIMES(update_ms, start_ms, len(tags)), *tags))
+
+
+@lru_cache(maxsize=64)  # most transactions have the same partitions as their producer's previous one
+def _encode_partitions(partitions: frozenset[TopicPartition]) -> bytes:
+    topics = by_topic(sorted(partitions))
+    parts = [write_uvarint(len(topics) + 1)]
+    for topic, indexes in topics:
+        name = topic.encode()
+        numbers = struct.pack(f">{len(indexes)}i", *indexes)
+        parts += write_uvarint(len(name) + 1), name, write_uvarint(len(indexes) + 1), numbers, b"\0"
+    return b"".join(parts)
+
+
+@lru_cache(maxsize=256)
+def _key(transactional_id: str) -> tuple[TransactionLogKey, bytes]:
+    key = TransactionLogKey(transactional_id=transactional_id)
+    return key, CoordinatorRecord(key, None).encode_key()
+
+
+def transaction_of(record: CoordinatorRecord) -> Transaction | None:
+    """Convert a record to a `Transaction`. Return None for a tombstone."""
     if isinstance(record, TransactionRecord):
         return record.transaction
     value = record.value
+    if value is None:
+        return None
     assert isinstance(value, TransactionLogValue)
     return Transaction(
         producer_id=value.producer_id,

@@ -81,11 +81,12 @@ class TransactionShard:
         transactional_id = record.key.transactional_id
         if self._uncommitted.is_open:
             self._uncommitted.remember(transactional_id, None, self.transactions.get(transactional_id))
-        if record.value is None:
+        new = transaction_of(record)
+        if new is None:
             self.transactions.pop(transactional_id, None)
             self._open.pop(transactional_id, None)
             return
-        new = self.transactions[transactional_id] = transaction_of(record)
+        self.transactions[transactional_id] = new
         if new.state is TransactionState.ONGOING:
             self._open.setdefault(transactional_id)
         else:

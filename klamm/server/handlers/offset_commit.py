@@ -33,12 +33,12 @@ def handle(
     broker: Broker, context: RequestContext, request: OffsetCommitRequest
 ) -> OffsetCommitResponse | Reply[OffsetCommitResponse] | Work[OffsetCommitResponse]:
     by_id = context.api_version >= _TOPIC_IDS_SINCE
-    if _identify(request, broker.metadata.image.topics, by_id):
+    if identify(request, broker.metadata.image.topics, by_id):
         return broker.groups.commit_offsets(context, request)
     return commit_existing(broker, request, by_id, partial(_commit_in_steps, broker, context))
 
 
-def _identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
+def identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
     """Fill in the missing name or id of each topic in the request.
 
     Return False if the request is large, or if it names a partition that does not exist.

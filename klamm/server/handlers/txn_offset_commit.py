@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final, cast
 
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.groups.offsets.prepared_commit import commit_error
@@ -22,9 +22,9 @@ from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnO
 from klamm.kproto.records import NO_SEQUENCE
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Work
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
-from klamm.server.handlers.offset_commit import commit_existing
+from klamm.server.handlers.offset_commit import commit_existing, identify
 from klamm.server.replication.transaction_partitions import TransactionOperation
 
 Topic = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
@@ -33,24 +33,26 @@ _LOADING_SINCE: Final = 2
 _ABORTABLE_SINCE: Final = 4
 _ADDS_SINCE: Final = 5
 _TOPIC_IDS_SINCE: Final = 6
+_ROWS_PER_STEP: Final = 256
 
 
 def handle(broker: Broker, context: RequestContext, request: TxnOffsetCommitRequest) -> Work[TxnOffsetCommitResponse]:
     version = context.api_version
     if not request.topics:
         return TxnOffsetCommitResponse(topics=[])
-    offset_commit: OffsetCommitRequest = yield from _as_offset_commit(request)
+    offset_commit, by_id = _as_offset_commit(request), version >= _TOPIC_IDS_SINCE
+    is_simple = identify(offset_commit, broker.metadata.image.topics, by_id)
 
     def commit(accepted: OffsetCommitRequest) -> Work[OffsetCommitResponse]:
         code = yield from _verify(broker, version, request)
         if code:
             return commit_error(accepted, code)
-        prepared = yield from broker.groups.prepare_commit(accepted)
+        prepared = None if is_simple else (yield from broker.groups.prepare_commit(accepted))
         producer = Producer(request.producer_id, request.producer_epoch)
         committing = broker.groups.commit_in_transaction(version, accepted, prepared, producer)
         return (yield committing) if isinstance(committing, Reply) else committing
 
-    response = yield from commit_existing(broker, offset_commit, version >= _TOPIC_IDS_SINCE, commit)
+    response = yield from commit(offset_commit) if is_simple else commit_existing(broker, offset_commit, by_id, commit)
     return (yield from _response(version, response))
 
 
@@ -79,44 +81,29 @@ def _operation(version: int) -> TransactionOperation:
     return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
 
 
-def _as_offset_commit(request: TxnOffsetCommitRequest) -> Work[OffsetCommitRequest]:
-    """Convert the request to an OffsetCommit request with the same offsets."""
-    row, pace, topics = OffsetCommitRequest.OffsetCommitRequestTopic, Pace(256), []
-    for topic in request.topics:
-        partitions = []
-        for partition in topic.partitions:
-            partitions.append(
-                row.OffsetCommitRequestPartition(
-                    partition_index=partition.partition_index,
-                    committed_offset=partition.committed_offset,
-                    committed_leader_epoch=partition.committed_leader_epoch,
-                    committed_metadata=partition.committed_metadata,
-                )
-            )
-            if pace.is_over():
-                yield
-        topics.append(row(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+def _as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
+    """Convert the request to an OffsetCommit request. The topics have the same fields in both, so they are shared."""
     return OffsetCommitRequest(
         group_id=request.group_id,
         generation_id_or_member_epoch=request.generation_id_or_member_epoch,
         member_id=request.member_id,
         group_instance_id=request.group_instance_id,
-        topics=topics,
+        topics=cast("list[Any]", request.topics),
     )
 
 
 def _response(version: int, response: OffsetCommitResponse) -> Work[TxnOffsetCommitResponse]:
-    topics, pace = [], Pace(256)
+    # Old producers treat COORDINATOR_LOAD_IN_PROGRESS as fatal.
+    codes = {errors.COORDINATOR_LOAD_IN_PROGRESS: errors.COORDINATOR_NOT_AVAILABLE} if version < _LOADING_SINCE else {}
+    row, topics, count = Topic.TxnOffsetCommitResponsePartition, [], 0
     for topic in response.topics:
         partitions = []
-        for partition in topic.partitions:
-            code = partition.error_code
-            if code == errors.COORDINATOR_LOAD_IN_PROGRESS and version < _LOADING_SINCE:
-                code = errors.COORDINATOR_NOT_AVAILABLE  # old producers treat the other code as fatal
-            partitions.append(
-                Topic.TxnOffsetCommitResponsePartition(partition_index=partition.partition_index, error_code=code)
-            )
-            if pace.is_over():
+        for part in in_parts(topic.partitions, _ROWS_PER_STEP):
+            partitions += [
+                row(partition_index=p.partition_index, error_code=codes.get(p.error_code, p.error_code)) for p in part
+            ]
+            if (count := count + len(part)) >= _ROWS_PER_STEP:
+                count = 0
                 yield
         topics.append(Topic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
     return TxnOffsetCommitResponse(topics=topics)

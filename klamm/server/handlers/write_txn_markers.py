@@ -8,8 +8,9 @@ the group coordinator, because it commits or drops the transaction's pending off
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 Marker = WriteTxnMarkersRequest.WritableTxnMarker
 Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
 Topic = Result.WritableTxnMarkerTopicResult
+Outcomes = dict[tuple[int, str, int], int | Reply[int]]
+"""Error codes by (producer id, topic, partition). The successes before the first other result are left out."""
 
 _MARKERS_PER_STEP: Final = 32
 _NOT_COORDINATOR: Final = frozenset(
@@ -60,59 +63,66 @@ def write_markers(broker: Broker, markers: Sequence[Marker]) -> Work[Failures]:
 
     This broker's own transaction coordinator calls this directly.
     """
-    outcomes: dict[tuple[int, str, int], int | Reply[int]] = {}
-    """The results from the first error or pending write on. Usually there is none."""
-    count = 0
+    outcomes: Outcomes = {}
+    room = _MARKERS_PER_STEP
     for marker in markers:
-        producer_id, now_ms = marker.producer_id, broker.kafka_clock.time_ms()
-        batch = end_of_transaction(
-            producer_id, marker.producer_epoch, marker.coordinator_epoch, marker.transaction_result, now_ms
-        )
-        written: set[tuple[str, int]] = set()
-        for topic in marker.topics:
-            name = topic.name
-            for index in topic.partition_indexes:
-                if (key := (name, index)) not in written:
-                    written.add(key)
-                    # If a producer has several markers for a partition, the last result counts.
-                    if (outcome := _write(broker, marker, name, index, batch, now_ms)) or outcomes:
-                        outcomes[producer_id, name, index] = outcome
-                if not (count := count + 1) % _MARKERS_PER_STEP:
-                    broker.replicas.read_done()
-                    yield
-        if not written and not (count := count + 1) % _MARKERS_PER_STEP:
-            yield
+        for name, indexes in _parts(marker):
+            _write(broker, marker, name, indexes, outcomes)
+            if (room := room - len(indexes) - 1) <= 0:
+                room = _MARKERS_PER_STEP
+                broker.replicas.read_done()
+                yield
     broker.replicas.read_done()
     return (yield from _failures(broker, outcomes)) if outcomes else {}
 
 
-def _write(broker: Broker, marker: Marker, topic: str, index: int, batch: bytes, now_ms: int) -> int | Reply[int]:
-    """Append a marker to one partition. Returns an error code."""
-    producer_id, epoch = marker.producer_id, marker.producer_epoch
-    try:
-        partition = broker.replicas.get(topic, index)
-    except KafkaError as error:
+def _parts(marker: Marker) -> Iterator[tuple[str, list[int]]]:
+    """Split a marker's partitions into (topic, indexes) that fit into one step. Repeated partitions are left out."""
+    seen: dict[str, set[int]] = {}
+    for topic in marker.topics:
+        written, indexes = seen.setdefault(topic.name, set()), topic.partition_indexes
+        for start in range(0, len(indexes), _MARKERS_PER_STEP):
+            part = list(filterfalse(written.__contains__, dict.fromkeys(indexes[start : start + _MARKERS_PER_STEP])))
+            written.update(part)
+            yield topic.name, part
+
+
+def _write(broker: Broker, marker: Marker, topic: str, indexes: list[int], outcomes: Outcomes) -> None:
+    """Append a marker to some partitions of one topic, and add the results to `outcomes`."""
+    producer_id, epoch, coordinator_epoch = marker.producer_id, marker.producer_epoch, marker.coordinator_epoch
+    is_commit, version, now_ms = marker.transaction_result, marker.transaction_version, broker.kafka_clock.time_ms()
+    batch = end_of_transaction(producer_id, epoch, coordinator_epoch, is_commit, now_ms)
+    led = broker.replicas.led(by_id=False) if producer_id >= 0 and epoch >= 0 else {}
+    outcome: int | Reply[int]
+    for index in indexes:
         try:
-            broker.replicas.readable(topic, index)
-        except KafkaError:
-            return errors.UNKNOWN_TOPIC_OR_PARTITION  # as in Kafka, even if it exists on other brokers
-        return errors.INVALID_PRODUCER_EPOCH if producer_id < 0 or epoch < 0 else error.code
-    if producer_id < 0 or epoch < 0:
-        return errors.INVALID_PRODUCER_EPOCH
+            if (partition := led.get((topic, index))) is None:
+                raise _refusal(broker, marker, topic, index)
+            partition.log.producers.check_marker(producer_id, epoch, coordinator_epoch, version)
+            if topic == GROUP_METADATA_TOPIC:
+                end = EndTransaction(Producer(producer_id, epoch), is_commit, coordinator_epoch)
+                outcome = mapped(broker.groups.end_transaction(index, end), _leader_code)
+            else:
+                appended = partition.append(memoryview(bytearray(batch)), now_ms, -1, validation.COORDINATOR)
+                is_done = appended.written is None and partition.replication is None
+                outcome = errors.NONE if is_done else _replicated(partition, appended)
+        except KafkaError as error:
+            outcome = error.code
+        if outcome or outcomes:  # if a producer has several markers for a partition, the last result counts
+            outcomes[producer_id, topic, index] = outcome
+
+
+def _refusal(broker: Broker, marker: Marker, topic: str, index: int) -> KafkaError:
+    """Return the error for a marker without a valid producer, or for a partition that this broker does not lead."""
     try:
-        partition.log.producers.check_marker(producer_id, epoch, marker.coordinator_epoch, marker.transaction_version)
-        if topic == GROUP_METADATA_TOPIC:
-            end = EndTransaction(Producer(producer_id, epoch), marker.transaction_result, marker.coordinator_epoch)
-            return mapped(broker.groups.end_transaction(index, end), _leader_code)
-        appended = partition.append(memoryview(bytearray(batch)), now_ms, -1, validation.COORDINATOR)
-    except KafkaError as error:
-        return error.code
-    if appended.written is None and partition.replication is None:
-        return errors.NONE
-    return _replicated(partition, appended)
+        broker.replicas.readable(topic, index)
+    except KafkaError:
+        return KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)  # as in Kafka, even if it exists on other brokers
+    is_invalid = marker.producer_id < 0 or marker.producer_epoch < 0
+    return KafkaError(errors.INVALID_PRODUCER_EPOCH if is_invalid else errors.NOT_LEADER_OR_FOLLOWER)
 
 
-def _failures(broker: Broker, outcomes: dict[tuple[int, str, int], int | Reply[int]]) -> Work[Failures]:
+def _failures(broker: Broker, outcomes: Outcomes) -> Work[Failures]:
     """Wait for the pending outcomes, at most for `request.timeout.ms`, and return the errors among all outcomes."""
     pending = [outcome for outcome in outcomes.values() if isinstance(outcome, Reply)]
     if pending:

@@ -78,7 +78,7 @@ class OffsetCommands:
                     raise KafkaError(errors.ILLEGAL_GENERATION) from error
                 raise
         changes = Changes()
-        changes.records += [record._replace(producer=producer) for record in prepared.records]
+        changes.records += [record.of_producer(producer) for record in prepared.records]
         return changes.decide(prepared.response)
 
     # OffsetFetch. A group that does not exist has no offsets.
