@@ -101,6 +101,11 @@ class TransactionVerification:
         self._retries, self.confirms_here = retries, confirms_here
         self._queues: dict[_Key, deque[_Waiting]] = {}
 
+    @property
+    def has_queued(self) -> bool:
+        """Whether any batch is waiting for its verification."""
+        return bool(self._queues)
+
     def close(self) -> None:
         self._partitions.close()
 
@@ -247,7 +252,6 @@ class TransactionVerification:
             appended = partition.produce(
                 waiting.batch, self._runtime.kafka_clock.time_ms(), waiting.acks, self._runtime
             )
-            partition.wake_followers()
         except Exception as error:
             waiting.later.resolve(error)
             return
