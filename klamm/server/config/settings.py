@@ -26,6 +26,8 @@ class Settings:
         One entry is enough, because a topic's partitions are looked up consecutively and most topics have equal
         settings.
         """
+        self._last_log: tuple[Mapping[str, Value | None], LogConfig] | None = None
+        """The last result of `log_config`, cached with the values that it was computed from."""
         self.always_compacted: set[str] = set()
         """The topics that are compacted whatever their `cleanup.policy` says.
 
@@ -59,9 +61,14 @@ class Settings:
         return last[1]
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        """Return the log configuration for a topic's partitions."""
+        """Return the log configuration for a topic's partitions. It is immutable, so they can share it."""
         values = self.topic(image, topic)
-        return LogConfig({**values, "cleanup.policy": "compact"} if topic in self.always_compacted else values)
+        if topic in self.always_compacted:
+            return LogConfig({**values, "cleanup.policy": "compact"})
+        last = self._last_log
+        if last is None or last[0] is not values:
+            last = self._last_log = values, LogConfig(values)
+        return last[1]
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
         value = self.topic(image, topic)["min.insync.replicas"]
