@@ -16,12 +16,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import Disk, RealDisk
-from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.tasks import spawn
 from klamm.system.addresses import split_address
-from klamm.system.collector import collector_paused
+from klamm.system.collector import many_imports
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -102,7 +101,7 @@ class NodeInProcess:
 
     def __init__(self, plan: NodePlan, progress: Progress | None = None, clock: Clock | None = None) -> None:
         self.plan, self._progress, self._clock = plan, progress, clock
-        self.disk: Disk = MemoryDisk() if plan.in_memory else RealDisk()
+        self.disk: Disk = _memory_disk() if plan.in_memory else RealDisk()
         self.is_ready = False
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._ending: asyncio.Future[None] | None = None
@@ -142,7 +141,7 @@ class NodeInProcess:
         kept.keep(self.serving.port)
 
     async def _start(self, config: BrokerConfig) -> None:
-        with collector_paused():  # imported here, because a supervisor process does not need the server
+        with many_imports():  # imported here, because a supervisor process does not need the server
             from klamm.server.node import Node, network_of
 
         plan, services, network = self.plan, None, network_of(config)
@@ -266,6 +265,12 @@ class NodeInProcess:
         if not failure and not ending.cancelled() and (error := ending.exception()) is not None:
             failure = f"node {self.serving.node_id} did not stop cleanly: {error!r}"
         self.ended.set_result(failure)
+
+
+def _memory_disk() -> Disk:
+    from klamm.log.disk.memory_disk import MemoryDisk
+
+    return MemoryDisk()
 
 
 def not_running(node: NodeRunner) -> KafkaError:

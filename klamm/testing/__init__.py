@@ -58,11 +58,11 @@ else:
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from klamm.system.collector import collector_paused
+        from klamm.system.collector import many_imports
         from klamm.testing.fake_files import prepare
 
         prepare()
-        with collector_paused():
+        with many_imports():
             return getattr(import_module(_ELSEWHERE.get(name, "klamm.testing.cluster")), name)
 
     def __dir__() -> list[str]:
