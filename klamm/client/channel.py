@@ -14,15 +14,16 @@ import socket
 import ssl
 import struct
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Final, cast
 
+from klamm.client.channels import Channels as Channels
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import APIS, Api
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
+from klamm.kproto.frame import FrameReader
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
@@ -32,8 +33,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.client.sasl_login import Login
     from klamm.kproto.messages.api_versions import ApiVersionsResponse
-    from klamm.runtime.clock import Clock, Timer
-    from klamm.runtime.network import Network
+    from klamm.runtime.clock import Timer
 
 log = logging.getLogger(__name__)
 
@@ -72,23 +72,6 @@ class _Unsent(NamedTuple):
 def response_class(key: int) -> type[Message]:
     """Return an API's response class, importing it on first use."""
     return message_class(f"{APIS[key].name}Response")
-
-
-class Channels:
-    """The network, clock, login and buffers that all channels of one event loop share."""
-
-    def __init__(self, network: Network, clock: Clock, login: Login | None = None) -> None:
-        """Create the shared state. `login` is None if the peers do not require SASL."""
-        self.network = network
-        self.clock = clock
-        self.login = login
-        self.scratch = memoryview(bytearray(SCRATCH_BYTES))
-        self.spares = SpareBuffers()
-        self.on_restart: dict[object, Callable[[int], None]] = {}
-        """The callbacks to call with a broker's id when that broker has restarted.
-
-        The key is the object that subscribed.
-        """
 
 
 class Traffic:

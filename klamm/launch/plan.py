@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.uuids import uuid_text
 from klamm.launch.spec import DEFAULT_DATA_DIR, SHARED, ClusterSpec, check_ports
-from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
@@ -108,6 +107,8 @@ class NodePlan(NamedTuple):
 
             properties, environ, overrides = resolve_providers(texts, properties, environ, overrides)
         if self.in_memory or self.log_dir is not None:
+            from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
+
             # `Paths` keeps a comma in the path from being read as a list separator.
             overrides["log.dirs"] = Paths.of(self.log_dir or MEMORY_DIRECTORY)
         config = BrokerConfig.load(

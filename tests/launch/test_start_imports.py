@@ -25,15 +25,16 @@ from tests.launch.first_requests import first_requests
 
 pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptors")
 
-MODULES_MAX = {"response": 282, "produced": 294, "consumed": 355}
+MODULES_MAX = {"response": 277, "produced": 290, "consumed": 351}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 10
+MORE_FOR_A_CLUSTER = 13
 NEVER = (
     "klamm.console", "klamm.coordinators.groups.consumer", "klamm.coordinators.groups.share.",
     "klamm.coordinators.groups.streams", "klamm.coordinators.shares.", "klamm.faults", "klamm.http",
-    "klamm.log.cleaner.cleaning", "klamm.log.tools", "klamm.metadata.controller.acls", "klamm.metadata.raft.messages",
-    "klamm.metrics", "klamm.presets", "klamm.proxy", "klamm.registry", "klamm.rest", "klamm.schemas",
-    "klamm.server.replication.replica_fetcher", "klamm.server.security.sasl", "klamm.server.shares",
+    "klamm.kproto.messages.header", "klamm.log.cleaner.cleaning", "klamm.log.tools", "klamm.metadata.controller.acls",
+    "klamm.metadata.raft.messages", "klamm.metrics", "klamm.presets", "klamm.proxy", "klamm.registry", "klamm.rest",
+    "klamm.schemas", "klamm.server.replication.replica_fetcher", "klamm.server.security.authorizer",
+    "klamm.server.security.sasl", "klamm.server.shares", "klamm.system.tls_layer",
 )  # fmt: skip
 """The beginnings of the names of features that are off, or that these requests do not use."""
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from klamm.client.channel import Channel
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
@@ -14,7 +13,7 @@ from klamm.server.network.call import serve_own
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.client.channel import Channels
+    from klamm.client.channel import Channel, Channels
     from klamm.kproto.schema import Message
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
@@ -76,6 +75,8 @@ class BrokerChannel:
         if endpoint is None:
             return _failed(errors.BROKER_NOT_AVAILABLE, f"broker {self._broker_id} is unknown")
         if channel is None or (channel.host, channel.port) != (endpoint.host, endpoint.port):
+            from klamm.client.channel import Channel  # a single node never needs it
+
             if channel is not None:
                 channel.close()
             channel = self._channel = Channel(

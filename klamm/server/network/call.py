@@ -21,9 +21,7 @@ from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.responses import decoded_response, encode_long_response
 from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.network.split_requests import completed, handle_in_chunks
-from klamm.server.quotas.mutations import add_results
 from klamm.server.quotas.throttle import Quota, Usage
-from klamm.server.security.authorizer import Authorization, handle_allowed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -36,7 +34,8 @@ if TYPE_CHECKING:
     from klamm.server.network.injected_fault import InjectedFault
     from klamm.server.network.policies import Policies
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import HandlerResult
+    from klamm.server.network.routes import HandlerResult, Resources
+    from klamm.server.security.permissions import Authorizer
 
 Response = Message | bytes | None
 """A response, its encoded body, or None for a request that gets no response."""
@@ -180,10 +179,7 @@ class RequestCall:
             if self._forwards:
                 return (yield from self._forward(bytes(frame)))
             small = route.read_small and route.read_small(memoryview(frame), self._header.body_at, context.api_version)
-            if small and (
-                policies.authorizer is None
-                or Authorization(policies.authorizer, broker, route, context).allows_topic(small[0])
-            ):
+            if small and (policies.authorizer is None or self._allows_topic(policies.authorizer, small[0])):
                 return route.handle_small(broker, context, small)
         request = yield from self._decode(frame)
         forwarded = bytes(frame) if self._forwards else None
@@ -192,6 +188,11 @@ class RequestCall:
         if self._observers:
             self.handled_ms = broker.clock.monotonic_ms()
         return result
+
+    def _allows_topic(self, authorizer: Authorizer, topic: Resources) -> bool:
+        from klamm.server.security.authorizer import Authorization
+
+        return Authorization(authorizer, self._broker, self.route, self.context).allows_topic(topic)
 
     def _decode(self, frame: RecordBytes) -> Work[Message]:
         decoded = yield from decode_in_steps(self.route.request, frame, self._header.body_at, self.context.api_version)
@@ -216,6 +217,8 @@ class RequestCall:
             return (yield from self._forward(forwarded))
         handle = handler or partial(route.handle, broker, context)
         if policies.authorizer is not None:
+            from klamm.server.security.authorizer import handle_allowed
+
             handle = partial(handle_allowed, policies.authorizer, broker, route, context, handle)
         if self._usage is not None and route.row.quota is Quota.CONTROLLER_MUTATION:
             assert policies.quotas is not None
@@ -255,6 +258,8 @@ class RequestCall:
         try:
             response: Any = yield from completed(handling)
             if self._refused and response is not None:
+                from klamm.server.quotas.mutations import add_results
+
                 add_results(response, self._refused)
         except Exception as error:
             if self._is_forwarded and isinstance(error, KafkaError) and error.code == errors.NOT_CONTROLLER:

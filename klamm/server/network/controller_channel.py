@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from klamm.client.channel import Channel, Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.schema import Message
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
+    from klamm.client.channel import Channel, Channels
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.metadata.raft.voters import VoterEndpoint
     from klamm.runtime.clock import Timer
@@ -136,6 +136,8 @@ class ControllerChannel:
         current = self._channel
         if current is not None and _leads_to(current, endpoint):
             return current
+        from klamm.client.channel import Channel  # a single node never needs it
+
         if current is not None:
             current.close()
         self._channel = Channel(

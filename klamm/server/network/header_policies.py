@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
 from klamm.server.network.policies import NO_POLICIES
-from klamm.server.security.authorizer import Authorization
 
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
@@ -56,6 +55,8 @@ class HeaderPolicies:
         offset = self._broker.metadata.image.offset
         if header.allowed_offset == offset and topic in header.allowed:
             return True
+        from klamm.server.security.authorizer import Authorization
+
         authorizer = header.policies.authorizer
         assert authorizer is not None
         if not Authorization(authorizer, self._broker, header.route, header.context).allows_topic(topic):

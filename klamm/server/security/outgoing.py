@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from klamm.client.channel import Channels
+from klamm.client.channels import Channels
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_HANDLER, OAUTHBEARER
 from klamm.server.config.node_settings import is_standalone
