@@ -147,6 +147,6 @@ class RequestContext:
         self.may_be_native = False
         """Whether native code may encode the response.
 
-        This requires that the native module is built, and that no policy, such as the authorizer or a fault rule,
-        inspects the response.
+        This requires that the native module is built, and that no policy, such as a fault rule or an ACL that denies
+        a topic, inspects the response.
         """

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from klamm import native
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from tests.counting import Meter
 from tests.server.hot_requests import Scenarios
 from tests.server.read_events import plain_node
@@ -38,10 +39,10 @@ BOUNDS = {
 GROWING = [("fetch", 17), ("session_fetch", 17), ("long_poll", 16), ("commit", 9), ("rebalance", 9, 5)]
 
 
-async def costs(data_dir: Path | None, rounds: int, scenarios: Any) -> dict[Any, int]:
+async def costs(data_dir: Path | None, rounds: int, scenarios: Any, **settings: str) -> dict[Any, int]:
     """Return each scenario's count for its cheapest round. An unmetered run comes first, to import and compile."""
     counts = {}
-    async with plain_node(data_dir, **{"offsets.topic.num.partitions": "1"}) as served:
+    async with plain_node(data_dir, **{"offsets.topic.num.partitions": "1"}, **settings) as served:
         for name, *arguments in scenarios:
             await getattr(Scenarios(served, nullcontext(), 1), name)(*arguments)
             meter = Meter()
@@ -58,6 +59,13 @@ def test_hot_requests_stay_cheap(tmp_path: Path, caplog: pytest.LogCaptureFixtur
     caplog.set_level(logging.WARNING, "klamm")
     counts = asyncio.run(costs(tmp_path / "data", 3, BOUNDS))
     assert {scenario: count for scenario, count in counts.items() if count > BOUNDS[scenario][not native.IS_ON]} == {}
+
+
+def test_acls_add_little_to_a_fetch() -> None:
+    scenarios = [("fetch", 4), ("fetch", 17, 12), ("session_fetch", 17, 12), ("long_poll", 16)]
+    acls = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+    plain, checked = (asyncio.run(costs(None, 3, scenarios, **settings)) for settings in ({}, acls))
+    assert {scenario: added for scenario in scenarios if (added := checked[scenario] - plain[scenario]) > 270} == {}
 
 
 def test_ten_times_the_size_costs_at_most_twelve_times_as_much() -> None:

@@ -111,17 +111,22 @@ class Dispatcher:
         ):
             return self._call(connection, header, frame, correlation_id)
         small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
-        if broker.policies is not None and not self._allows(header, small):
-            return self._call(connection, header, frame, correlation_id)
         request: Message | None = None
+        if (
+            broker.policies is not None
+            and not self._allows(header, small)
+            and (request := self._policies.allowed_fetch(header, frame)) is None
+        ):
+            return self._call(connection, header, frame, correlation_id)
         try:
             if small is not None:
                 result: Any = route.handle_small(broker, header.context, small)
             else:
                 # A frame in the scratch buffer is valid only until this returns. Produce needs no copy, because the log
                 # writes batches of this size immediately.
-                body = frame if route.is_pipelined else frame.tobytes()
-                request = route.request.decode_from(body, header.body_at, version)[0]
+                if request is None:
+                    body = frame if route.is_pipelined else frame.tobytes()
+                    request = route.request.decode_from(body, header.body_at, version)[0]
                 result = route.handle(broker, header.direct_context, request)
             if type(result) is GeneratorType:
                 try:
@@ -180,7 +185,7 @@ class Dispatcher:
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
         """Return whether the request may take the fast path, given the ACLs, quotas, fault rules and observers.
 
-        If ACLs are enabled, only small single-topic requests qualify.
+        If ACLs are enabled, only small single-topic requests qualify. `HeaderPolicies.allowed_fetch` checks fetches.
         """
         policies = self._policies.undisturbed(header)
         if policies is None or policies.authorizer is None:

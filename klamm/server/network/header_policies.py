@@ -5,12 +5,15 @@ The result determines whether the request may take a fast path.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from klamm.kproto import apis
+from klamm.kproto.errors import ProtocolError
+from klamm.kproto.uuids import ZERO
 from klamm.server.network.policies import NO_POLICIES
 
 if TYPE_CHECKING:
+    from klamm.kproto.messages.fetch import FetchRequest
     from klamm.server.broker import Broker
     from klamm.server.network.policies import Policies
     from klamm.server.network.routes import KnownHeader, Resources
@@ -65,3 +68,26 @@ class HeaderPolicies:
             header.allowed_offset, header.allowed = offset, set()
         header.allowed.add(topic)
         return True
+
+    def allowed_fetch(self, header: KnownHeader, frame: memoryview) -> FetchRequest | None:
+        """Decode a Fetch request, and return it if the ACLs fully allow it and no other policy applies.
+
+        Return None for any other request. This mirrors the rule `api_rules.FETCH`, which reports the denials.
+        """
+        policies = self.undisturbed(header) if header.context.api_key == apis.FETCH else None
+        if policies is None or policies.authorizer is None:
+            return None
+        try:
+            fetch = cast(
+                "FetchRequest", header.route.request.decode_from(frame.tobytes(), header.body_at, header.version)[0]
+            )
+        except ProtocolError:
+            return None
+        if fetch.replica_id >= 0 or fetch.replica_state.replica_id >= 0:
+            from klamm.server.security.permissions import CLUSTER, Operation
+
+            return None if policies.authorizer.refused(header.context, Operation.CLUSTER_ACTION, (CLUSTER,)) else fetch
+        for topic in fetch.topics:
+            if not self.allows_topic(header, topic.topic if topic.topic_id == ZERO else topic.topic_id):
+                return None
+        return fetch

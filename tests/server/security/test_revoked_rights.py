@@ -70,6 +70,38 @@ async def test_a_producer() -> None:
         assert await produce() == errors.TOPIC_AUTHORIZATION_FAILED
 
 
+async def test_a_transactional_id_needs_its_own_permission() -> None:
+    async with broker(**RULES) as node:
+        admin, alice = (Client(node, SaslLogin("PLAIN", *who)) for who in (("admin", "secret"), ("alice", "pw")))
+        row, codes = ProduceRequest.TopicProduceData, []
+        topic_id = await topic_for_alice(admin)
+        for transactional_id, is_transactional in [(None, False)] * 2 + [("x", False), ("x", True)]:
+            producer = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0} if is_transactional else {}
+            batch = build_batch([Record(0, 0, b"", b"value")], transactional=is_transactional, **producer)
+            topics = [row(topic_id=topic_id, partition_data=[row.PartitionProduceData(index=0, records=batch)])]
+            request = ProduceRequest(transactional_id=transactional_id, acks=1, timeout_ms=1000, topic_data=topics)
+            codes.append((await alice.ask(request)).responses[0].partition_responses[0].error_code)
+        assert codes == [0, 0] + [errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
+
+
+async def test_a_fetch_without_a_session() -> None:
+    async with broker(**RULES) as node:
+        admin, alice = (Client(node, SaslLogin("PLAIN", *who)) for who in (("admin", "secret"), ("alice", "pw")))
+        topic = FetchRequest.FetchTopic
+        part = topic.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)
+        named = [topic(topic_id=await topic_for_alice(admin), partitions=[part])]
+
+        async def fetch(replica_id: int = -1) -> int:
+            state = FetchRequest.ReplicaState(replica_id=replica_id)
+            response = await alice.ask(FetchRequest(replica_state=state, max_wait_ms=0, min_bytes=1, topics=named))
+            return int(response.error_code or response.responses[0].partitions[0].error_code)
+
+        assert [await fetch() for _ in range(3)] == [0, 0, 0]
+        assert await fetch(replica_id=2) == errors.CLUSTER_AUTHORIZATION_FAILED
+        await revoke(admin)
+        assert await fetch() == errors.TOPIC_AUTHORIZATION_FAILED
+
+
 async def test_a_fetch_session() -> None:
     async with broker(**RULES) as node:
         admin, alice = (Client(node, SaslLogin("PLAIN", *who)) for who in (("admin", "secret"), ("alice", "pw")))
