@@ -132,14 +132,16 @@ enum {
 /* The low byte of a batch's attributes. */
 enum { ZSTD = 4, CODEC_MASK = 7, TRANSACTIONAL = 0x10, CONTROL = 0x20 };
 
-/* A batch to append to a partition. The caller sets `partition`, `batch`, `size` and `is_client`, and `check_append`
- * the rest. `entry` is the producer's `ProducerStateEntry`, or NULL if the batch has no producer. A follower's batch
- * has no `partition`. */
+/* A batch to append to a partition. The caller sets `partition`, `batch`, `size`, `is_client` and `can_verify`, and
+ * `check_append` the rest. A follower's batch has no `partition`.
+ *
+ * `entry` is the producer's `ProducerStateEntry`, or NULL if the batch has no producer. `can_verify` means that the
+ * caller asks the transaction coordinator itself if the batch `begins_transaction`. */
 typedef struct {
     PyObject *partition, *log, *entry;
     uint8_t *batch;
     int64_t size, first_offset, last_offset, max_timestamp, position;
-    int is_client, is_replicated;
+    int is_client, can_verify, is_replicated, begins_transaction;
 } Append;
 
 /* The context for checking clients' records. `opened_bytes` counts the decompressed bytes. */
@@ -169,7 +171,6 @@ PyObject *native_append(PyObject *module, PyObject *const *arguments, Py_ssize_t
 int find_producer(Append *append); /* sets `entry`; returns whether the batch has a producer id */
 int check_producer(Append *append);
 int check_copied_producer(Append *append); /* for a follower, which trusts the leader's checks */
-int is_in_open_transaction(const Append *append); /* and no other batch of its producer waits for a verification */
 void count_in_producer(const Append *append, PyObject *producers, PyObject *end_offset);
 void update_last_stable_offset(PyObject *log, PyObject *end_offset);
 

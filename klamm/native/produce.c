@@ -2,7 +2,7 @@
  *
  * `handlers/produce.py` is the reference implementation. All batches of a request are checked, then written, and then
  * counted in the log's state (`append.c`). Anything unusual is declined before that state changes, and left to Python:
- * all errors, a transaction's first batch in a partition, and whatever `append.c` declines.
+ * all errors, transactions that this broker's coordinator cannot confirm at once, and whatever `append.c` declines.
  */
 #include "native.h"
 
@@ -13,7 +13,8 @@ typedef struct {
     Checking checking;
     int64_t version, acks, timeout_ms, served;
     PyObject *ends; /* a list of (partition, end offset) if the served request must wait for followers, or NULL */
-    int is_flexible, has_policies, has_woken, has_transactional_id;
+    int is_flexible, has_policies, has_woken;
+    PyObject *transactional_id; /* of the current request, or NULL */
     const uint8_t *producer; /* the id and epoch in the request's first transactional batch, or NULL */
     Reader request;
     uint8_t *response; /* the write position; a response is never longer than its request */
@@ -72,12 +73,11 @@ static void respond_for(Serving *serving, const Append *append) {
     serving->response = at;
 }
 
-/* Checks that a transactional batch needs no verification, and has the same producer as the request's others. */
+/* Checks that a transactional batch has the same producer as the request's others. */
 static int check_transaction(Serving *serving, const Append *append) {
     if (!serving->producer)
         serving->producer = append->batch + PRODUCER_ID;
-    return serving->has_transactional_id && is_in_open_transaction(append) &&
-           are_same(serving->producer, append->batch + PRODUCER_ID, BASE_SEQUENCE - PRODUCER_ID);
+    return serving->transactional_id && are_same(serving->producer, append->batch + PRODUCER_ID, BASE_SEQUENCE - PRODUCER_ID);
 }
 
 static int check_partition(Serving *serving, PyObject *topic) {
@@ -100,7 +100,7 @@ static int check_partition(Serving *serving, PyObject *topic) {
         return 0;
     Py_INCREF(partition);
     Append *append = &serving->appends[serving->count++];
-    append->partition = partition, append->batch = batch, append->size = size, append->is_client = 1;
+    *append = (Append){.partition = partition, .batch = batch, .size = size, .is_client = 1, .can_verify = 1};
     if (GET(partition, is_internal) != Py_False || NUMBER(partition, _checks_under_way) ||
         (serving->served && serving->acks == ACKS_ALL && GET(partition, replication) != Py_None) ||
         (has_attribute(append, CODEC_MASK) == ZSTD && serving->version < ZSTD_SINCE) || !check_append(append) ||
@@ -112,7 +112,12 @@ static int check_partition(Serving *serving, PyObject *topic) {
 }
 
 static int is_allowed(Serving *serving, PyObject *topic) {
-    return !serving->has_policies || is_true(PyObject_CallMethodObjArgs(serving->shortcut, NAME(allows_topic), topic, NULL));
+    if (!serving->has_policies)
+        return 1;
+    PyObject *resources = serving->transactional_id ? PyTuple_Pack(2, topic, serving->transactional_id) : Py_NewRef(topic);
+    int is_allowed = resources && is_true(PyObject_CallMethodObjArgs(serving->shortcut, NAME(allows_topic), resources, NULL));
+    Py_XDECREF(resources);
+    return is_allowed;
 }
 
 static int check_topic(Serving *serving) {
@@ -139,17 +144,12 @@ static int check_topic(Serving *serving) {
     return is_ordinary && has_no_tags(serving);
 }
 
-/* Checks that the transactional id is null, or is ASCII and so needs no decoding. */
 static int check_transactional_id(Serving *serving) {
     int64_t size = take_length(serving, 2);
-    const uint8_t *id = take(&serving->request, size);
-    serving->has_transactional_id = size != -1, serving->producer = NULL;
-    if (!id)
-        return size == -1;
-    while (size--)
-        if (id[size] > 127)
-            return 0;
-    return !serving->has_policies || is_true(PyObject_CallMethodObjArgs(serving->shortcut, NAME(allows_transactions), NULL));
+    const char *id = (const char *)take(&serving->request, size);
+    if (id && !(serving->transactional_id = PyUnicode_DecodeUTF8(id, size, NULL)))
+        PyErr_Clear(); /* Python reports it */
+    return size == -1 || serving->transactional_id;
 }
 
 /* Checks the body of a request, and writes its response. */
@@ -178,6 +178,30 @@ static int check_request(Serving *serving, int64_t correlation_id) {
 
 /* -- serving -- */
 
+/* Has the coordinator add or verify the partitions in which the request begins a transaction. Returns 0 to decline.
+ *
+ * That is an effect, but Python's path begins with the same one, and repeating it changes nothing. */
+static int confirm_transaction(Serving *serving) {
+    PyObject *partitions = PyList_New(0);
+    for (const Append *append = serving->appends; partitions && append < serving->appends + serving->count; append++) {
+        if (!append->begins_transaction)
+            continue;
+        PyObject *key = PyTuple_Pack(2, GET(append->partition, topic), GET(append->partition, index));
+        if (!key || PyList_Append(partitions, key) < 0)
+            Py_CLEAR(partitions);
+        Py_XDECREF(key);
+    }
+    if (!partitions || !PyList_Size(partitions))
+        return has_returned(partitions);
+    long long id = read_fixed(serving->producer, 8), epoch = read_fixed(serving->producer + 8, 2);
+    int is_confirmed = is_true(PyObject_CallMethod(serving->shortcut, "confirms", "O(LL)N", serving->transactional_id, id, epoch, partitions));
+    for (Append *append = serving->appends; is_confirmed && append < serving->appends + serving->count; append++) {
+        int64_t first_offset = append->first_offset; /* the coordinator has run Python code, so check again */
+        is_confirmed = check_append(append) && append->first_offset == first_offset;
+    }
+    return is_confirmed;
+}
+
 /* Sets `ends` if the response must wait for followers. */
 static void note_ends(Serving *serving) {
     int is_replicated = 0;
@@ -193,7 +217,7 @@ static void note_ends(Serving *serving) {
 
 /* Returns 1 if the request is complete, and 0 if it is declined or an error is set. */
 static int serve_request(Serving *serving, int64_t correlation_id) {
-    int is_served = check_request(serving, correlation_id);
+    int is_served = check_request(serving, correlation_id) && (!serving->producer || confirm_transaction(serving));
     for (Py_ssize_t i = 0; is_served && i < serving->count; i++)
         is_served = write_batch(&serving->appends[i], GET(serving->shortcut, real_file), i == 0);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)
@@ -204,6 +228,8 @@ static int serve_request(Serving *serving, int64_t correlation_id) {
         leave_out(&serving->outline, serving->appends[i].batch + RECORDS, serving->appends[i].size - RECORDS);
     if (is_served && !PyErr_Occurred())
         note_ends(serving);
+    serving->producer = NULL;
+    Py_CLEAR(serving->transactional_id);
     while (serving->count)
         Py_DECREF(serving->appends[--serving->count].partition);
     return is_served && !PyErr_Occurred();

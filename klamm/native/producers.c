@@ -77,13 +77,15 @@ int check_producer(Append *append) {
                read_fixed(append->batch + COORDINATOR_EPOCH, 4) >= number_at(entry, ENTRY_COORDINATOR_EPOCH);
     if (append->is_client && !check_sequence(append, epoch != known_epoch))
         return 0;
-    if (number_at(entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN)
-        return has_attribute(append, TRANSACTIONAL) && epoch == known_epoch;
-    return !has_attribute(append, TRANSACTIONAL) || check_verified(append, producers, epoch);
-}
-
-int is_in_open_transaction(const Append *append) {
-    return number_at(append->entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN && !verification_of(append, GET(append->log, producers));
+    int is_open = number_at(entry, ENTRY_TXN_FIRST_OFFSET) != NO_TXN;
+    if (!has_attribute(append, TRANSACTIONAL))
+        return !is_open;
+    if (is_open && epoch != known_epoch)
+        return 0;
+    append->begins_transaction = !is_open;
+    if (append->can_verify) /* unless other batches have begun a verification: this one must not overtake them */
+        return !verification_of(append, producers);
+    return is_open || check_verified(append, producers, epoch);
 }
 
 /* -- effects -- */

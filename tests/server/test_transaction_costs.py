@@ -21,10 +21,10 @@ from tests.server.transaction_requests import TransactionScenarios
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 ROUNDS = 4
 BOUNDS = {
-    ("version_2", 10): (11600, 35000),
-    ("version_2", 10, True): (17000, 43000),
-    ("librdkafka", 10): (24000, 47500),
-    ("librdkafka", 10, True): (30500, 56000),
+    ("version_2", 10): (7400, 35000),
+    ("version_2", 10, True): (12700, 43000),
+    ("librdkafka", 10): (14000, 47500),
+    ("librdkafka", 10, True): (20300, 56000),
 }
 """Bounds with and without native code, by (scenario, number of partitions, whether offsets are committed)."""
 

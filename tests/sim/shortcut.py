@@ -124,6 +124,8 @@ class Side:
     def __init__(self, is_native: bool) -> None:
         self.harness, self.is_native, self.clients = ReplicationHarness(), is_native, []
         self.told = []
+        self.confirms = True
+        """What the transaction coordinator answers."""
 
     async def start(self, folder: str | None) -> None:
         """Without `folder` the logs are in memory."""
@@ -136,6 +138,7 @@ class Side:
         self.broker = self.harness[1]
         broker = self.broker.broker
         broker.kafka_clock = broker.runtime.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
+        broker.verification.confirms_here = lambda *_: self.confirms
         self.broker.listener.is_turn_over = lambda: False
         self.harness.create([1], partitions=PARTITIONS + 1)
         partition = m.PartitionRecord(
@@ -242,7 +245,7 @@ class Run:
             epoch, last = (entry.producer_epoch, entry.last_sequence) if entry else (0, pick([-1, 0x7FFFFFFA]))
             if producer >= 9 and entry and entry.current_txn_first_offset < 0 and not self.random.randrange(4):
                 epoch, last = epoch + 1, -1
-            if producer >= 9 and known and usually(True, False):
+            if producer >= 9 and known and not self.random.randrange(6):
                 self.verify(known, producer, usually(epoch, epoch + 1), usually(last + 1, 0) & 0x7FFFFFFF)
             last = self.sequences.get((topic, index, producer), last)
             sequence = usually(last + 1, 0, last, last + 2) & 0x7FFFFFFF
@@ -303,6 +306,7 @@ class Run:
     def produce(self) -> None:
         at = self.random.choice([2, 3])
         self.sequences.clear()
+        self.sides[0].confirms = self.sides[1].confirms = bool(self.random.randrange(10))
         self.versions[at] = self.usually(self.versions[at], 3, 8, 9, 13)
         data = b"".join(self.request(self.versions[at]) for _ in range(self.random.choice([1, 1, 3])))
         data = self.usually(data, *self.sent[-4:] or [data])
@@ -516,9 +520,10 @@ def run(seeds: range, steps: int = 200) -> Counter:
     def counted(shortcut, data: memoryview, size: int, out: list) -> int:
         """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
         before, copy = shortcut.header.count.requests, (ctypes.c_char * size).from_buffer_copy(data)
-        with mock.patch.object(type(shortcut), "wait", side_effect=shortcut.wait) as wait:
+        wait, confirms = mock.Mock(wraps=shortcut.wait), mock.Mock(wraps=shortcut.confirms)
+        with mock.patch.multiple(type(shortcut), wait=wait, confirms=confirms):
             served = serve(shortcut, copy, size, out)
-        totals["waiting for followers"] += wait.call_count
+        totals.update({"waiting for followers": wait.call_count, "transactions begun": confirms.call_count})
         data[:size] = bytes(copy)
         totals.update(served=shortcut.header.count.requests - before, declined=0 <= served < size)
         return served

@@ -16,7 +16,9 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.log.disk.memory_disk import MemoryFile
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.record_checks import TakesLong
+from klamm.runtime.reply import Reply
 from klamm.server.replication.isr import Replication
+from klamm.server.replication.transaction_partitions import TransactionPartitions
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID
 from tests.sim import shortcut
 from tests.sim.shortcut import NOW_MS
@@ -170,6 +172,23 @@ async def test_transactions(warm, producer_id):
         await warm.fetch(is_committed=True)
 
 
+async def test_a_first_batch_does_not_overtake_one_that_waits_for_its_verification(warm):
+    row, asked = ProduceRequest.TopicProduceData, Reply()
+    batch = records.build_batch(
+        [records.Record(0, NOW_MS, None, None)], producer_id=7, producer_epoch=1, base_sequence=0, transactional=True
+    )
+    topics = [row(topic_id=TOPIC_ID, partition_data=[row.PartitionProduceData(index=0, records=batch)])]
+    frame = warm.frame(0, 13, ProduceRequest(transactional_id="x", acks=1, timeout_ms=10**6, topic_data=topics))
+    with mock.patch.object(TransactionPartitions, "ask", return_value=asked):
+        for at, confirms in ((3, False), (2, True)):
+            for side, partition in zip(warm.sides, warm.partitions(), strict=True):
+                side.confirms = confirms
+                partition.log.producers.verifications.clear()  # as a marker does
+            warm.send(at, frame)
+            await warm.compare(at)
+    assert warm.sides[0].broker.log().log_end_offset == 3
+
+
 async def test_a_write_is_under_way(warm):
     with warm.hold(type(warm.sides[0].broker.writer)):
         with mock.patch.object(partition_log, "LARGE_WRITE_BYTES", 0):
@@ -304,7 +323,7 @@ async def test_a_fetch_of_deleted_records(warm):
 
 def test_both_give_the_same_responses_and_files():
     totals = shortcut.run(range(SEED, SEED + 15))
-    assert len(totals) == 11 and min(totals.values()) > 2, "each kind of request is served, and declined"
+    assert len(totals) == 12 and min(totals.values()) > 2, "each kind of request is served, and declined"
 
 
 @pytest.mark.slow

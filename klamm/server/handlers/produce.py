@@ -37,7 +37,6 @@ from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.pending_produce import (
-    Ends,
     FollowerWait,
     PendingProduce,
     Result,
@@ -55,7 +54,7 @@ _ZSTD_SINCE: Final = 7
 _FLEXIBLE_SINCE: Final = 9
 _LEADERS_SINCE: Final = 10
 _ABORTABLE_SINCE: Final = 11
-_ADDS_SINCE: Final = 12
+ADDS_SINCE: Final = 12
 _IDS_SINCE: Final = 13
 _VERIFIED_AT_ONCE: Final = 128
 
@@ -164,7 +163,7 @@ def _operation(version: int) -> TransactionOperation:
 
     The leader asks the coordinator for this operation before it appends the transaction's first batch.
     """
-    if version >= _ADDS_SINCE:
+    if version >= ADDS_SINCE:
         return TransactionOperation.ADD
     return TransactionOperation.VERIFY_OR_ABORT if version >= _ABORTABLE_SINCE else TransactionOperation.VERIFY
 
@@ -301,10 +300,9 @@ def handle_small(broker: Broker, context: RequestContext, small: Small) -> Produ
     version, now_ms = context.api_version, broker.kafka_clock.time_ms()
     find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
     size, no_errors = _RESULT_FORMS[version]
-    outcomes: list[tuple[int, Partition | None, Outcome]] = []
+    outcomes: list[tuple[int, Any, Any]] = []
     is_verified = transactional_id is None or _verify_now(broker, version, transactional_id, topic, batches)
-    ends: Ends = []
-    is_replicated = False
+    is_written, is_replicated = True, False
     for index, batch in batches.items():
         partition: Any = None
         try:
@@ -318,14 +316,17 @@ def handle_small(broker: Broker, context: RequestContext, small: Small) -> Produ
         outcomes.append((index, partition, outcome))
         if type(outcome) is Appended and outcome.written is None:
             encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
-            ends.append((partition, outcome[1] + 1))
-            is_replicated |= partition.replication is not None
-    if len(ends) < len(outcomes):
+            if partition.replication is not None:
+                is_replicated = True
+        else:
+            is_written = False
+    if not is_written:
         return _respond_to_small(broker, context, small, outcomes)
     # Append a zero throttle time. Flexible versions also need empty tagged fields before and after it.
     encoded += b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0"
-    if acks >= 0 or not is_replicated:
+    if not is_replicated or acks >= 0:
         return encoded if acks else None
+    ends = [(partition, appended.last_offset + 1) for _, partition, appended in outcomes]
     return FollowerWait(ends, broker.clock, timeout_ms).map(partial(with_errors, broker, context, encoded))
 
 

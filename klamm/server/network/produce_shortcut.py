@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.kproto import apis
 from klamm.log.disk.disk import RealFile
 from klamm.log.partition.record_checks import open_small
-from klamm.server.handlers.produce import with_errors
+from klamm.server.handlers.produce import ADDS_SINCE, with_errors
 from klamm.server.network.responses import encode_response
 from klamm.server.replication.pending_produce import Ends, FollowerWait
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
     from klamm.server.network.header_policies import HeaderPolicies
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import KnownHeader
+    from klamm.server.network.routes import KnownHeader, Resources
 
 
 class ProduceShortcut:
@@ -49,13 +49,16 @@ class ProduceShortcut:
         """Return whether no quota, fault rule or observer applies. Native code calls this if the node has policies."""
         return self._policies.undisturbed(self.header) is not None
 
-    def allows_topic(self, topic: str | bytes) -> bool:
+    def allows_topic(self, topic: Resources) -> bool:
         """Return whether the ACLs allow producing to `topic`. Native code calls this if the node has policies."""
         return self.header.policies.authorizer is None or self._policies.allows_topic(self.header, topic)
 
-    def allows_transactions(self) -> bool:
-        """Return whether a transactional id needs no ACL check. Native code calls this if the node has policies."""
-        return self.header.policies.authorizer is None
+    def confirms(self, transactional_id: str, producer: tuple[int, int], partitions: list[tuple[str, int]]) -> bool:
+        """Return whether this broker's coordinator has added or verified the partitions of a transaction right now."""
+        verification, adds = self.broker.verification, self.header.version >= ADDS_SINCE
+        if verification.has_queued:  # a new batch must not overtake those of its producer
+            return False
+        return verification.confirms_here(transactional_id, producer, frozenset(partitions), adds)
 
     def wait(self, response: bytes, ends: Ends, timeout_ms: int) -> None:
         """Send `response`, a whole frame, once the followers have its batches. Native code calls this for acks=all."""
