@@ -24,7 +24,6 @@ class LocalCoordinatorPartition:
         """Append one batch and return its first and last offset. Raises KafkaError."""
         buffer = memoryview(bytearray(batch))
         appended = self._partition.append(buffer, self._clock.time_ms(), origin=validation.COORDINATOR)
-        self._partition.wake_followers()  # this append may come from a timer, not from a read event
         return appended.base_offset, appended.last_offset
 
     def read(self, offset: int, max_bytes: int) -> RecordBytes:

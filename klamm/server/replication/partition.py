@@ -56,10 +56,6 @@ class PartitionContext(Protocol):
 
     def is_alive(self, replica_id: int) -> bool: ...
 
-    def wake_soon(self) -> None:
-        """Schedule a wakeup of the requests that wait for appends. It happens in the next event loop iteration."""
-        ...
-
     def broker_epoch(self) -> int:
         """Return this broker's epoch, or -1 if it has not registered yet."""
         ...
@@ -172,16 +168,6 @@ class Partition(Replica):
     def append_unchecked(self, batch: memoryview, now_ms: int) -> None:
         """Append a batch that klamm has built, and that a client would not be allowed to send."""
         self._appended(self.log.append_prepared(batch, self.leader_epoch, now_ms), len(batch))
-        self.wake_followers()
-
-    def wake_followers(self) -> None:
-        """Wake the waiting fetches of followers.
-
-        This normally happens after the requests from a socket read have been served. Call this after an append that
-        happens at any other time, or followers will get its records late.
-        """
-        if self.replication is not None and self._context is not None:
-            self._context.wake_soon()
 
     def _appended(self, appended: Appended, size: int) -> Appended:
         self.append_count += 1

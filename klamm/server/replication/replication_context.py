@@ -58,7 +58,6 @@ class ReplicationContext:
         self._settings = settings
         self._dependencies = dependencies
         self._to_wake: list[Wakeable] = []
-        self._wakes_soon = False
         name = self._text("inter.broker.listener.name") or self._text("security.inter.broker.protocol") or ""
         self._inter_broker = name.upper()
         self.lag_max_ms = self._int("replica.lag.time.max.ms")
@@ -173,20 +172,6 @@ class ReplicationContext:
     def wake_later(self, waiting: Wakeable) -> None:
         """Add `waiting` to the objects that the next call to `read_done` wakes."""
         self._to_wake.append(waiting)
-
-    def wake_soon(self) -> None:
-        """Call `read_done` in the next event loop iteration.
-
-        This is needed for changes that are not caused by a socket read, because `read_done` normally runs only after
-        such a read.
-        """
-        if self._to_wake and not self._wakes_soon:
-            self._wakes_soon = True
-            self.clock.call_soon(self._wake)
-
-    def _wake(self) -> None:
-        self._wakes_soon = False
-        self.read_done()
 
     def read_done(self) -> None:
         """Wake the requests that wait for partitions that have changed.
