@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
+from itertools import repeat
 from typing import Any, TypeVar
 
 from klamm.coordinators.runtime.coordinator_record import Entry
@@ -36,6 +37,10 @@ class Changes(Decision[Any, Entry]):
         self, key: Hashable, delay_ms: float, command: Command | KeyedCommand, *, if_appended: bool = False
     ) -> None:
         (self.timers if if_appended else self.lasting_timers).append(_new(SetTimer, (key, delay_ms, command)))
+
+    def set_timers(self, timers: Iterable[tuple[Hashable, float, Command | KeyedCommand]]) -> None:
+        """Call `set_timer` for each (key, delay, command), but without a Python loop."""
+        self.lasting_timers += map(_new, repeat(SetTimer), timers)
 
     def cancel_timer(self, key: Hashable, *, if_appended: bool = False) -> None:
         (self.timers if if_appended else self.lasting_timers).append(CancelTimer(key))

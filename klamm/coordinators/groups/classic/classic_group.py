@@ -137,7 +137,8 @@ class ClassicGroup(Group):
                 )
             member.assignment = saved.assignment
             self.members[saved.member_id] = member
-            self._note_static(member)
+            if member.group_instance_id is not None:
+                self._note_static(member)
         if before.keys() != self.members.keys():
             self._recount()
         self._rest()
@@ -357,7 +358,7 @@ class ClassicGroup(Group):
         if self.protocol_type != CONSUMER or (name is None and self.members):
             self._subscriptions = None
         else:
-            self._subscriptions = tuple(member.protocols.get(name or "", b"") for member in self.members.values())
+            self._subscriptions = tuple([member.protocols.get(name or "", b"") for member in self.members.values()])
 
     @property
     def subscribed_topics(self) -> frozenset[str] | None:

@@ -6,6 +6,7 @@ The methods run inside a command, and add their records and timers to the comman
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from typing import Any
 
 from klamm.coordinators.groups.classic.classic_group import (
@@ -140,8 +141,8 @@ class ClassicRebalance:
         )
         for member_id, member in group.members.items():
             group.respond_to_join(member, joined(group, member_id))
-            self.keep_alive(changes, group, member)
             member.is_new = False
+        self._keep_all_alive(changes, group, group.members.values())
         group.rebalance.pending_sync.update(dict.fromkeys(group.members))
         generation = group.generation_id
         changes.set_timer(
@@ -206,14 +207,13 @@ class ClassicRebalance:
 
     def respond_to_syncs(self, changes: Changes, group: ClassicGroup, code: int) -> None:
         """Respond to all pending SyncGroups with the assignment or an error, and restart the sessions."""
-        for member in group.members.values():
-            if member.sync_reply is None:
-                continue
+        waiting = [member for member in group.members.values() if member.sync_reply is not None]
+        for member in waiting:
             if code:
                 member.respond_to_sync(code)
             else:
                 member.respond_to_sync(code, member.assignment, group.protocol_type, group.protocol_name)
-            self.keep_alive(changes, group, member)
+        self._keep_all_alive(changes, group, waiting)
 
     def _expire_sync(self, group_id: str, generation: int) -> Decision[None, Any]:
         """Remove members that have joined this generation, but not sent SyncGroup (KAFKA-10134)."""
@@ -237,6 +237,10 @@ class ClassicRebalance:
     def keep_alive(self, changes: Changes, group: ClassicGroup, member: ClassicMember) -> None:
         """Restart the member's session."""
         changes.set_timer(("session", group.group_id, member.member_id), member.session_timeout_ms, self._session_end)
+
+    def _keep_all_alive(self, changes: Changes, group: ClassicGroup, members: Iterable[ClassicMember]) -> None:
+        group_id, session_end = group.group_id, self._session_end
+        changes.set_timers([(("session", group_id, m.member_id), m.session_timeout_ms, session_end) for m in members])
 
     def expect(self, changes: Changes, group_id: str, member_id: str, timeout_ms: int) -> None:
         """Set a timer that removes `member_id` from the group unless its client sends a request within `timeout_ms`.

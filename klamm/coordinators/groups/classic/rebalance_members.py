@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections import Counter
+from itertools import chain
+from operator import attrgetter, countOf
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection
 
     from klamm.coordinators.groups.classic.classic_member import ClassicMember
+
+_JOIN_REPLY: Final = attrgetter("join_reply")
+_PROTOCOLS: Final = attrgetter("protocols")
 
 
 class RebalanceMembers:
@@ -19,11 +25,11 @@ class RebalanceMembers:
 
     __slots__ = ("_supporting", "joining", "members", "pending_join", "pending_sync")
 
-    def __init__(self, members: Iterable[ClassicMember]) -> None:
-        self.members = 0
-        self.joining = 0
+    def __init__(self, members: Collection[ClassicMember]) -> None:
+        self.members = len(members)
+        self.joining = self.members - countOf(map(_JOIN_REPLY, members), None)
         """The number of members with a pending JoinGroup."""
-        self._supporting: dict[str, int] = {}
+        self._supporting: dict[str, int] = dict(Counter(chain.from_iterable(map(_PROTOCOLS, members))))
         self.pending_join: dict[str, str] = {}
         """The member ids that were issued to clients, but have not been used to join yet (KIP-394).
 
@@ -32,8 +38,6 @@ class RebalanceMembers:
         """
         self.pending_sync: dict[str, None] = {}
         """Members of this generation that have not sent SyncGroup yet."""
-        for member in members:
-            self.add(member)
 
     def add(self, member: ClassicMember) -> None:
         self.members += 1
