@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.runtime.entropy import Entropy
     from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.network.request_counts import RequestCount
     from klamm.server.shares.end_offsets import Partitions
     from klamm.server.shares.state_client import ShareStateClient
 
@@ -107,24 +108,33 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
             config.int("add.partitions.to.txn.retry.backoff.ms"),
             min(config.int("add.partitions.to.txn.retry.backoff.max.ms"), request_timeout_ms),
         ),
-        partial(_confirms_here, broker),
+        _LocalCoordinator(broker).confirms,
     )
 
 
-def _confirms_here(
-    broker: Broker, transactional_id: str, producer: tuple[int, int], partitions: frozenset[TopicPartition], adds: bool
-) -> bool:
-    if not broker.has_transactions or not broker.transactions.confirms_now(
-        transactional_id, producer, partitions, adds
-    ):
-        return False
-    _count_own(broker, apis.ADD_PARTITIONS_TO_TXN)
-    return True
+class _LocalCoordinator:
+    """Lets the partitions that this broker leads call its transaction coordinator directly."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._count: RequestCount | None = None
+
+    def confirms(
+        self, transactional_id: str, producer: tuple[int, int], partitions: frozenset[TopicPartition], adds: bool
+    ) -> bool:
+        broker = self._broker
+        if not (
+            broker.has_transactions and broker.transactions.confirms_now(transactional_id, producer, partitions, adds)
+        ):
+            return False
+        self._count = self._count or _own_requests(broker, apis.ADD_PARTITIONS_TO_TXN)
+        self._count.requests += 1
+        return True
 
 
-def _count_own(broker: Broker, api_key: int) -> None:
-    """Count a direct call in the metrics, because it replaces a request that a Kafka broker sends to itself."""
-    broker.request_counts.of(api_key, apis.APIS[api_key].high, None).requests += 1
+def _own_requests(broker: Broker, api_key: int) -> RequestCount:
+    """Return the counter for direct calls. The metrics count them as the requests that Kafka sends to itself."""
+    return broker.request_counts.of(api_key, apis.APIS[api_key].high, None)
 
 
 def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
@@ -182,7 +192,7 @@ def _new_transactions(broker: Broker, partition_count: Callable[[], int]) -> Tra
     from klamm.server.handlers.write_txn_markers import write_markers
 
     def write_here(markers: Sequence[Marker]) -> Work[Failures]:
-        _count_own(broker, apis.WRITE_TXN_MARKERS)
+        _own_requests(broker, apis.WRITE_TXN_MARKERS).requests += 1
         return write_markers(broker, markers)
 
     dependencies = CoordinatorDependencies(

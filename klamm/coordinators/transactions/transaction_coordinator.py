@@ -219,17 +219,18 @@ class TransactionCoordinator:
 
         If not, the caller sends AddPartitionsToTxn, which reports the error or waits. Adding twice has no effect.
         """
-        known = ProducerEpoch(*producer)
         if adds:
+            known = ProducerEpoch(*producer)
             code = self.runtime.execute(
                 transactional_id,
                 lambda shard: shard.add_partitions(transactional_id, known, partitions, EPOCH_BUMP_SINCE),
                 _same,
             )
             return code == errors.NONE
-        return self.runtime.read(
-            transactional_id, lambda shard: shard.has_committed(transactional_id, known, partitions), _false
-        )
+        try:
+            return self.runtime.shard(transactional_id).has_committed(transactional_id, producer, partitions)
+        except KafkaError:
+            return False
 
     def end(
         self, transactional_id: str, producer: ProducerEpoch, is_commit: bool, client_version: int
@@ -362,10 +363,6 @@ def _codes(partitions: frozenset[TopicPartition], code: int) -> Codes:
 
 def _same(code: int) -> int:
     return code
-
-
-def _false(code: int) -> bool:
-    return False
 
 
 def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Entry]:

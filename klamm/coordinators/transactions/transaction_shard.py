@@ -141,7 +141,7 @@ class TransactionShard:
         return transaction
 
     def has_committed(
-        self, transactional_id: str, producer: ProducerEpoch, partitions: frozenset[TopicPartition]
+        self, transactional_id: str, producer: tuple[int, int], partitions: frozenset[TopicPartition]
     ) -> bool:
         """Return whether the producer's open transaction includes `partitions`, and that state is committed."""
         transaction = self.transactions.get(transactional_id)
