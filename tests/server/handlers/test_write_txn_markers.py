@@ -17,6 +17,7 @@ from klamm.kproto.records import Record, build_batch
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scheduler
 from klamm.server.handlers import fetch, produce, write_txn_markers
+from tests.server.read_events import Peer, plain_node
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, ReplicationHarness
 
 UNVERIFIED = {"transaction_partition_verification_enable": "false"}
@@ -163,3 +164,16 @@ async def test_a_late_marker_does_not_end_the_next_transaction(harness: Replicat
     late = {"producer_epoch": 1, "commit": False}
     assert await end(harness, 5, **late, transaction_version=2) == [errors.INVALID_PRODUCER_EPOCH]
     assert await end(harness, 5, **late, transaction_version=1) == [errors.NONE], "an older coordinator keeps the epoch"
+
+
+async def test_a_repeated_partition_gets_one_marker_however_far_apart_its_entries_are() -> None:
+    async with plain_node(None) as served:
+        await served.create("t", 40)
+        row = WriteTxnMarkersRequest.WritableTxnMarker
+        topic = row.WritableTxnMarkerTopic
+        topics = [topic(name="t", partition_indexes=[0, *range(41), 1]), topic(name="t", partition_indexes=[2, 40])]
+        marker = row(producer_id=5, producer_epoch=0, transaction_result=True, topics=topics, coordinator_epoch=0)
+        (result,) = (await Peer(served).ask(WriteTxnMarkersRequest(markers=[marker]), 2)).markers
+        codes = [(p.partition_index, p.error_code) for each in result.topics for p in each.partitions]
+        assert codes == [*((index, errors.NONE) for index in range(40)), (40, errors.UNKNOWN_TOPIC_OR_PARTITION)]
+        assert [served.node.broker.replicas.get("t", index).log.log_end_offset for index in range(40)] == [1] * 40
