@@ -258,3 +258,18 @@ async def test_a_request_has_one_transactional_producer(harness: ReplicationHarn
     answer: Any = produce.handle(harness[1].broker, harness[1].context(apis.PRODUCE, ABORTABLE), request)
     codes = [result.error_code for result in answer.responses[0].partition_responses]
     assert codes == [errors.INVALID_PRODUCER_ID_MAPPING] * 2 and not coordinator.asked
+
+
+async def test_the_local_coordinator_confirms_at_once_unless_a_batch_is_queued(harness: ReplicationHarness) -> None:
+    coordinator = await started(harness)
+    verification, partition = harness[1].broker.verification, harness[1].replicas.get(TOPIC, 0)
+    queued = send(harness, b"queued")
+    asked: list[Any] = []
+    verification.confirms_here = lambda *arguments: not asked.append(arguments)
+    assert not verification.verify_now("x", TransactionOperation.VERIFY, [(partition, (5, 0, 1))])
+    assert (await send(harness, b"other", producer=6, version=ADDS)).error_code == errors.NONE
+    assert (await send(harness, b"open", producer=6, sequence=1, version=ADDS)).error_code == errors.NONE
+    assert (asked, len(coordinator.asked)) == ([("x", (6, 0), {(TOPIC, 0)}, True)], 1)
+    coordinator.respond()
+    assert (await queued).error_code == errors.NONE
+    assert values(harness) == [b"other", b"open", b"queued"]
