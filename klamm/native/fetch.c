@@ -1,11 +1,15 @@
 /* Reads and encodes the response to a small Fetch. `_ConsumerFetch` in server/handlers/fetch.py is the reference.
  *
- * This is the fast path for a caught-up consumer: each partition is read from where an earlier read ended to the log end.
- * Anything else is declined without side effects: errors, followers, aborted transactions, and more than a few records.
+ * This is the fast path for a caught-up client: each partition is read from where an earlier read ended to the log end.
+ * Anything else is declined without side effects: errors, aborted transactions, and more than a few records.
+ *
+ * A follower's fetch has the isolation level LOG_END. Its reference is server/fetching/follower_fetch.py, which checks
+ * the follower's epochs before it calls this.
  */
 #include "native.h"
 
 enum { FLEXIBLE_SINCE = 12, TOPIC_IDS_SINCE = 13, POSITIONS_KEPT = 64 };
+enum { READ_COMMITTED = 1, LOG_END = 2 };
 #define RECORDS_BYTES_MAX 60000 /* larger reads are sent from a mapped file */
 #define ROW_BYTES_MAX 320       /* a partition entry without records, plus the longest topic name */
 
@@ -18,7 +22,7 @@ typedef struct {
 
 typedef struct {
     int64_t version, bytes_left;
-    int is_committed, is_incremental;
+    int is_committed, is_follower, is_incremental;
     Row *rows;
     Py_ssize_t count, listed;
 } Reading;
@@ -43,7 +47,9 @@ static int check_row(Reading *reading, Row *row) {
     PyObject *want = row->want, *log = GET(row->partition, log), *offset = GET(want, fetch_offset);
     int64_t epoch = NUMBER(want, leader_epoch), high_watermark = NUMBER(log, high_watermark);
     int64_t end = reading->is_committed ? NUMBER(log, last_stable_offset) : high_watermark;
-    if ((epoch >= 0 && epoch != NUMBER(row->partition, leader_epoch)) || NUMBER(want, last_fetched_epoch) >= 0)
+    if (reading->is_follower)
+        end = NUMBER(log, log_end_offset);
+    else if ((epoch >= 0 && epoch != NUMBER(row->partition, leader_epoch)) || NUMBER(want, last_fetched_epoch) >= 0)
         return 0;
     row->size = 0;
     if (as_number(offset) != end &&
@@ -162,7 +168,6 @@ static uint8_t *write_response(const Reading *reading, uint8_t *at, int64_t sess
 /* Remembers where the next read continues, and moves the partition to the end of its session's order. */
 static void note_records(const Row *row, PyObject *log, PyObject *wants_of_session) {
     PyObject *segment = GET(log, active_segment), *positions = GET(GET(log, reader), _positions);
-    SET_NUMBER(row->partition, bytes_out, NUMBER(row->partition, bytes_out) + row->size);
     if (PyDict_Size(positions) >= POSITIONS_KEPT)
         PyDict_Clear(positions);
     PyObject *end = PyTuple_Pack(2, segment, GET(segment, written_size)), *want = Py_NewRef(row->want);
@@ -177,8 +182,11 @@ static void note_rows(const Reading *reading, PyObject *fetch, int has_responded
     PyObject *wants_of_session = reading->count > 1 && GET(fetch, session) != Py_None ? GET(fetch, wants) : NULL;
     for (const Row *row = reading->rows; row < reading->rows + reading->count && !PyErr_Occurred(); row++) {
         PyObject *log = GET(row->partition, log);
-        SET(row->want, replica, row->partition);
-        SET_NUMBER(row->partition, fetch_count, NUMBER(row->partition, fetch_count) + 1);
+        if (!reading->is_follower) {
+            SET(row->want, replica, row->partition);
+            SET_NUMBER(row->partition, fetch_count, NUMBER(row->partition, fetch_count) + 1);
+            SET_NUMBER(row->partition, bytes_out, NUMBER(row->partition, bytes_out) + row->size);
+        }
         if (has_responded && row->is_listed) {
             SET(row->want, high_watermark, GET(log, high_watermark));
             SET(row->want, log_start_offset, GET(log, log_start_offset));
@@ -219,7 +227,8 @@ PyObject *native_fetch_small(PyObject *Py_UNUSED(module), PyObject *const *argum
     Reading reading = {
         .version = as_number(arguments[2]),
         .bytes_left = as_number(arguments[4]) < RECORDS_BYTES_MAX ? as_number(arguments[4]) : RECORDS_BYTES_MAX,
-        .is_committed = as_number(arguments[3]) != 0,
+        .is_committed = as_number(arguments[3]) == READ_COMMITTED,
+        .is_follower = as_number(arguments[3]) == LOG_END,
         .is_incremental = GET(fetch, incremental) == Py_True,
     };
     Py_ssize_t count = PyDict_Size(GET(fetch, wants));

@@ -76,6 +76,10 @@ SETTINGS = {
 """The last value of each is the default."""
 
 
+def _with_follower(isr: list[int]) -> dict:
+    return {"replicas": [1, 2], "isr": isr, "directories": [bytes(15) + b"\1"] * 2, "leader": 1}
+
+
 class Client(asyncio.Transport):
     """The transport of a connection, which keeps what the broker sends."""
 
@@ -164,6 +168,8 @@ class Side:
             for at, each in enumerate(self.clients)
         }
         state["told"] = self.told
+        sessions = self.broker.broker.fetch_sessions._sessions.values()
+        state["changed"] = [list(each.changed) for each in sessions if each.replica_id >= 0]
         state["requests"] = {key: count.requests for key, count in self.broker.broker.request_counts.by_key.items()}
         for partition in self.broker.replicas:
             log, segment = partition.log, partition.log.active_segment
@@ -221,6 +227,7 @@ class Run:
         self.random = random.Random(seed)
         self.sides = Side(is_native=True), Side(is_native=False)
         self.versions = [self.random.randrange(3, 14) for _ in range(4)]
+        self.follower_version = self.random.randrange(12, 19)
         self.consumers = [Consumer(self.random, side) for side in self.sides]
         self.oddness = self.random.choice([0.003, 0.02, 0.05])
         self.sent: list[bytes] = []
@@ -357,30 +364,39 @@ class Run:
         index = self.random.randrange(PARTITIONS)
         changes = self.random.choice([
             [{"leader": -1}], [{"leader": -1}, {"leader": 1}], [{"leader": 1}],
-            *([{"replicas": [1, 2], "isr": isr, "directories": [bytes(15) + b"\1"] * 2, "leader": 1}]
-              for isr in ([1], [1, 2], [1, 2], [1, 2])),
+            [_with_follower([1])], [_with_follower([1, 2])],
         ])  # fmt: skip
         for side in self.sides:
             for change in changes:
                 side.harness.change(index, **change)
 
     def follow(self) -> None:
-        """Fetch as broker 2, which acknowledges the records before its offset."""
-        client, row, asked = self.sides[0].clients[4], FetchRequest.FetchTopic, []
+        """Fetch as broker 2, which acknowledges the records before its offset. It usually continues its session."""
+        client, usually, version = self.sides[0].clients[4], self.usually, self.follower_version
         if client.connection.waiting_apis:
             return
-        for partition in self.sides[1].broker.replicas:
-            if partition.replication is not None:
-                offset = self.random.randint(partition.high_watermark, partition.log.log_end_offset)
-                offset = self.random.choice([offset, partition.log.log_end_offset])
+        broker, row, asked = self.sides[1].broker, FetchRequest.FetchTopic, []
+        for partition in broker.replicas:
+            if partition.replication is not None and usually(True, False):
+                log, epoch = partition.log, partition.leader_epoch
+                offset = self.random.choice([log.high_watermark, log.log_end_offset, log.log_end_offset])
                 asked.append(
-                    row.FetchPartition(partition=partition.index, fetch_offset=offset, partition_max_bytes=999)
+                    row.FetchPartition(
+                        partition=partition.index,
+                        fetch_offset=usually(offset, 0, offset - 1, offset + 1),
+                        partition_max_bytes=usually(1 << 20, 0, 200),
+                        current_leader_epoch=usually(epoch, -1, epoch - 1, epoch + 1),
+                        last_fetched_epoch=usually(epoch, -1, epoch - 1, epoch + 1),
+                    )
                 )
+        sessions = [each for each in broker.broker.fetch_sessions._sessions.values() if each.replica_id == 2]
+        session_id, epoch = (sessions[0].id, usually(sessions[0].epoch, 0, -1)) if sessions else (0, 0)
         request = FetchRequest(
-            replica_id=2, max_wait_ms=self.random.choice([10**6, 0]), min_bytes=1, session_epoch=-1,
-            topics=[row(topic=TOPIC, partitions=asked)],
+            max_wait_ms=self.random.choice([10**6, 0]), min_bytes=usually(1, 0, 99), max_bytes=usually(1 << 20, 0, 99),
+            session_id=session_id, session_epoch=epoch, topics=[row(topic=TOPIC, topic_id=TOPIC_ID, partitions=asked)],
+            **({"replica_state": FetchRequest.ReplicaState(replica_id=2)} if version >= 15 else {"replica_id": 2}),
         )  # fmt: skip
-        self.send(4, self.frame(1, 12, request))
+        self.send(4, self.frame(1, version, request))
 
     def copy(self) -> None:
         """Append the first partition's next batches to the last one's log, as a follower does, or truncate it."""
@@ -502,8 +518,11 @@ class Run:
 
     async def run(self, steps: int, folder: str | None) -> None:
         kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 12}
-        kinds |= {self.follow: 15, self.copy: 15, self.change_leader: 1.5, self.delete_records: 0.5}
+        kinds |= {self.follow: 40, self.copy: 20, self.change_leader: 0.7, self.delete_records: 0.5}
         async with self.started(folder):
+            for index in self.random.sample(range(PARTITIONS), self.random.choice([0, 0, 1, PARTITIONS])):
+                for side in self.sides:
+                    side.harness.change(index, **_with_follower([1, 2]))
             for step in range(steps):
                 (kind,) = self.random.choices(list(kinds), list(kinds.values()))
                 if step == steps - 3 and not self.random.randrange(4):
@@ -512,7 +531,7 @@ class Run:
                 await self.compare(step, kind.__name__)
 
 
-def run(seeds: range, steps: int = 200) -> Counter:
+def run(seeds: range, steps: int = 250) -> Counter:
     """Returns how many requests native code has served and declined. Raises AssertionError."""
     totals, serve, fetch = Counter(), native.c.serve_produce, native.c.fetch_small
     append, append_fetched = native.c.append, native.c.append_fetched
@@ -530,7 +549,8 @@ def run(seeds: range, steps: int = 200) -> Counter:
 
     def counted_fetch(*arguments) -> bytes | None:
         response = fetch(*arguments)
-        totals["fetches declined" if response is None else "fetches served" if response else "fetches waiting"] += 1
+        kind = "followers' fetches" if arguments[3] == 2 else "fetches"
+        totals[f"{kind} {'declined' if response is None else 'served' if response else 'waiting'}"] += 1
         return response
 
     def counted_append(partition, batch: memoryview, *arguments):

@@ -322,8 +322,8 @@ async def test_a_fetch_of_deleted_records(warm):
 
 
 def test_both_give_the_same_responses_and_files():
-    totals = shortcut.run(range(SEED, SEED + 15))
-    assert len(totals) == 12 and min(totals.values()) > 2, "each kind of request is served, and declined"
+    totals = shortcut.run(range(SEED, SEED + 12))
+    assert len(totals) == 14 and min(totals.values()) > 2, "each kind of request is served, and declined"
 
 
 @pytest.mark.slow

@@ -2,17 +2,23 @@
 
 A follower that fetches from an offset has all records before it. So the high watermark and the ISR are updated when the
 request arrives, not when the response is sent. The fetch then waits for a log to grow.
+
+Under load, a follower is nearly always in step: it is in the ISR, and continues in the leader's current epoch. Such a
+fetch skips the other checks, reads nothing until there are records, and is read and encoded by native code.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
+from klamm import native
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.log.disk.disk import RealFile
 from klamm.runtime.reply import Reply
 from klamm.server.fetching.fetch_responses import Data, diverging_epoch, fetch_response, missing, unreadable
+from klamm.server.fetching.fetch_sessions import FetchContext
 from klamm.server.fetching.follower_sessions import FollowerPartition, FollowerSession
 
 if TYPE_CHECKING:
@@ -28,6 +34,9 @@ log = logging.getLogger(__name__)
 
 _TOPIC_IDS_SINCE: Final = 13
 _REPLICA_STATE_SINCE: Final = 15
+_LOG_END: Final = 2
+"""The isolation level that makes native code read up to the log end offset."""
+_Changed = list[tuple[FollowerPartition, "Partition"]]
 
 
 def follower_of(request: FetchRequest, version: int) -> tuple[int, int]:
@@ -37,7 +46,7 @@ def follower_of(request: FetchRequest, version: int) -> tuple[int, int]:
     return request.replica_id, -1
 
 
-def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> FetchResponse | Reply[Message | None]:
+def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> FetchResponse | bytes | Reply[Any]:
     """Serve a follower's fetch. Raises KafkaError for session errors."""
     replica_id, replica_epoch = follower_of(request, context.api_version)
     by_id = context.api_version >= _TOPIC_IDS_SINCE
@@ -72,6 +81,7 @@ class _FollowerFetch:
         "_epoch",
         "_incremental",
         "_is_full",
+        "_max_bytes",
         "_reply",
         "_request",
         "_results",
@@ -92,22 +102,32 @@ class _FollowerFetch:
         self._broker, self._context, self._request, self._session = broker, context, request, session
         self._epoch = replica_epoch
         self._incremental = incremental
+        self._max_bytes = min(request.max_bytes, broker.fetch_max_bytes)
         self._results: dict[Key, tuple[FollowerPartition, Data]] = {}
         self._throttled_bytes = 0
 
-    def begin(self, now_ms: float) -> FetchResponse | Reply[Message | None]:
+    def begin(self, now_ms: float) -> FetchResponse | bytes | Reply[Any]:
         session, request = self._session, self._request
         if session.waiting is not None:
             # A follower sends one fetch at a time, so the earlier fetch's connection must be gone.
             session.waiting.finish()
         is_stale = self._broker.replicas.is_stale(session.replica_id, self._epoch)
         session.was_touched = False
-        is_enough = self._read(is_arrival=True, is_stale=is_stale)
+        if not is_stale and (changed := self._in_step()) is not None:
+            for cached, partition in changed:
+                end = partition.log.log_end_offset
+                partition.follower_fetched(
+                    session.replica_id, cached.fetch_offset, cached.follower_log_start, end, self._epoch
+                )
+            response = self._try_respond(request.max_wait_ms <= 0, changed)
+        else:
+            is_enough = self._read(is_arrival=True, is_stale=is_stale)
+            response = self._respond() if is_enough or request.max_wait_ms <= 0 else None
         if not is_stale:
             session.last_fetch_ms = now_ms
-        if is_enough or request.max_wait_ms <= 0:
-            return self._respond()
-        self._reply: Reply[Message | None] = Reply()
+        if response is not None:
+            return response
+        self._reply: Reply[Message | bytes | None] = Reply()
         session.waiting = self
         self._timer = self._broker.clock.call_later(request.max_wait_ms, self.finish)
         if session.was_touched:
@@ -115,19 +135,60 @@ class _FollowerFetch:
             session.touch()
         return self._reply
 
-    def look(self) -> None:
-        if self._read():
-            self._finish()
+    def look(self, is_due: bool = False) -> None:
+        response = self._try_respond(is_due, None if self._results else self._in_step())
+        if response is not None:
+            self._timer.cancel()
+            if self._session.waiting is self:
+                self._session.waiting = None
+            self._reply.resolve(response)
 
     def finish(self) -> None:
-        self._read()
-        self._finish()
+        self.look(is_due=True)
 
-    def _finish(self) -> None:
-        self._timer.cancel()
-        if self._session.waiting is self:
-            self._session.waiting = None
-        self._reply.resolve(self._respond())
+    def _in_step(self) -> _Changed | None:
+        """Return the changed partitions if the follower is in step in all of them, or else None."""
+        session = self._session
+        if not self._incremental or self._request.min_bytes != 1 or self._max_bytes <= 0:
+            return None
+        led, changed = self._broker.replicas.led(by_id=session.by_id), []
+        for key, cached in session.changed.items():
+            partition = cached.partition
+            if (
+                partition is None
+                or led.get(key) is not partition
+                or partition.replication is None
+                or session.replica_id not in partition.replication.followers
+                or session.replica_id not in partition.isr
+                or not cached.leader_epoch == cached.last_fetched_epoch == partition.leader_epoch
+                or not cached.log_start_offset == partition.log.log_start_offset <= cached.fetch_offset
+                or cached.fetch_offset > partition.log.log_end_offset
+            ):
+                return None
+            changed.append((cached, partition))
+        return changed
+
+    def _try_respond(self, is_due: bool, changed: _Changed | None) -> FetchResponse | bytes | None:
+        """Return the response, or None if the fetch continues to wait. `changed` is the result of `_in_step`."""
+        if changed is not None and len(changed) == len(self._session.changed):
+            idle = []
+            for cached, partition in changed:
+                partition.are_followers_told = False
+                if cached.fetch_offset == partition.log.log_end_offset:
+                    idle.append(cached)
+            if len(idle) == len(changed) and not is_due:
+                return None
+            if self._context.may_be_native and (encoded := self._respond_natively()) is not None:
+                for cached in idle:
+                    del self._session.changed[cached.topic, cached.index]
+                return encoded
+        return self._respond() if self._read() or is_due else None
+
+    def _respond_natively(self) -> bytes | None:
+        session, version = self._session, self._context.api_version
+        fetch = FetchContext(cast("dict[Key, CachedPartition]", session.changed), session, True)
+        led = self._broker.replicas.led(by_id=session.by_id)
+        return native.c.fetch_small(fetch, led, version, _LOG_END, self._max_bytes, False, RealFile)
 
     def _respond(self) -> FetchResponse:
         session, context = self._session, self._context
@@ -147,8 +208,7 @@ class _FollowerFetch:
         Return True if the response should be sent now, because there are enough bytes or a result that must not wait.
         """
         session, request, results = self._session, self._request, self._results
-        max_bytes = min(request.max_bytes, self._broker.fetch_max_bytes)
-        left = max_bytes
+        left = self._max_bytes
         total = 0
         is_urgent = False
         self._throttled_bytes = 0
@@ -175,7 +235,7 @@ class _FollowerFetch:
                 session.changed[key] = session.changed.pop(key)
             elif self._is_settled(cached, data):
                 del session.changed[key]
-        return is_urgent or self._is_full or total >= min(request.min_bytes, max_bytes)
+        return is_urgent or self._is_full or total >= min(request.min_bytes, self._max_bytes)
 
     def _is_settled(self, cached: FollowerPartition, data: Data) -> bool:
         """Return whether later fetches can skip the partition until it calls `on_change`, because `data` is up to date.
@@ -197,7 +257,6 @@ class _FollowerFetch:
             partition = self._find(cached)
         except KafkaError as error:
             return missing(cached.index, error.code)
-        partition.are_followers_told = False
         try:
             code = partition.check_epoch(max(cached.leader_epoch, -1))
             if code:
@@ -214,6 +273,8 @@ class _FollowerFetch:
             # As in Kafka, the follower still gets the other partitions, and retries this one after a backoff.
             log.exception("could not read %s-%d for broker %d", partition.topic, cached.index, self._session.replica_id)
             return unreadable(cached.index, errors.UNKNOWN_SERVER_ERROR)
+        finally:
+            partition.are_followers_told = False
 
     def _read_log(
         self, partition: Partition, cached: FollowerPartition, left: int, is_first: bool, is_arrival: bool

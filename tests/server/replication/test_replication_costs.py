@@ -15,7 +15,7 @@ from tests.server.replication.replication_harness import TOPIC, ReplicationHarne
 from tests.sim.shortcut import Client
 
 CONNECTIONS, PARTITIONS = 32, 6
-BYTECODES_MAX = (1750, 4300)
+BYTECODES_MAX = (1320, 4200)
 """The limit for one request on all three brokers together, with and without native code."""
 
 
