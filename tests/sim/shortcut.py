@@ -418,7 +418,9 @@ class Run:
             return
         if self.usually(False, True):
             batches = self.damaged(batches, self.random.choice([records.ATTRIBUTES_AT, len(batches)])) or batches
-        epoch = self.usually(1 << 20, 0, 1)
+        self.append_fetched(batches, self.usually(1 << 20, 0, 1))
+
+    def append_fetched(self, batches: bytes, epoch: int) -> None:
         for side in self.sides:
             log = side.broker.log(PARTITIONS)
             fetched = FetchedPartition(FollowedPartition(TOPIC, TOPIC_ID, PARTITIONS, log, 2, epoch, side.told.append))

@@ -156,6 +156,18 @@ async def test_indexes_fill_up(warm, is_later):
         await warm.produce(time_ms=NOW_MS + number * is_later)
 
 
+@pytest.mark.parametrize("case", ["full indexes", "an earlier epoch"])
+async def test_a_follower_appends_several_batches(warm, case):
+    warm.configure({"index.interval.bytes": 0, "segment.index.bytes": 96})
+    for side in warm.sides:
+        side.broker.log(shortcut.PARTITIONS).roll(1)
+    for first in range(1, 40, 3):
+        rows = [[records.Record(offset, NOW_MS + offset, None, None)] for offset in range(first, first + 3)]
+        batches = b"".join(records.build_batch(each, partition_leader_epoch=1) for each in rows)
+        warm.append_fetched(batches, int(case == "full indexes" or first == 1))
+        await warm.compare(first)
+
+
 async def test_sequence_numbers_wrap(warm):
     for sequence in (0x7FFFFFFA, 0x7FFFFFFD, 0, 3, 0x7FFFFFFD):
         await warm.produce(producer_id=8, base_sequence=sequence, count=3)
