@@ -13,6 +13,7 @@ from klamm.runtime.clock import StoppedClock
 from klamm.tuples import NamedTuple
 
 STORE_PASSWORD: Final = "changeit"
+_STORE_ROUNDS: Final = 2048
 _DAYS: Final = 365
 _AUTHORITY: Final = "klamm test CA"
 _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "host.docker.internal")
@@ -109,12 +110,12 @@ def _now() -> datetime.datetime:
 
 
 def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[Path]) -> None:
-    from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, pkcs12
+    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
     authority_key, authority = _certificate(_AUTHORITY, None, [])
     server_key, server = _certificate("localhost", (authority_key, authority), hosts)
     client_key, client = _certificate(user, (authority_key, authority), [])
-    encryption = BestAvailableEncryption(STORE_PASSWORD.encode())
+    encryption = _store_encryption()
     trusted = pkcs12.PKCS12Certificate(authority, b"klamm-test-ca")
     client_store = pkcs12.serialize_key_and_certificates(b"client", client_key, client, [authority], encryption)
     contents = {
@@ -132,6 +133,15 @@ def _create(files: CertificateFiles, hosts: list[str], user: str, others: list[P
         write_private(path, content)
     for path in (files.authority, files.client, files.trust_store):  # these contain no private key
         path.chmod(0o644)
+
+
+def _store_encryption() -> Any:
+    """Return the usual encryption of a PKCS12 store, with fewer rounds because its password is no secret."""
+    from cryptography.hazmat.primitives.hashes import SHA256
+    from cryptography.hazmat.primitives.serialization import PrivateFormat, pkcs12
+
+    builder = PrivateFormat.PKCS12.encryption_builder().kdf_rounds(_STORE_ROUNDS).hmac_hash(SHA256())
+    return builder.key_cert_algorithm(pkcs12.PBES.PBESv2SHA256AndAES256CBC).build(STORE_PASSWORD.encode())
 
 
 def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) -> tuple[Any, Any]:
