@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+from functools import cache
 from typing import Any
 
 from klamm.kproto.errors import ProtocolError
@@ -19,6 +20,7 @@ INTEGERS = {"int8": 8, "int16": 16, "int32": 32, "int64": 64}
 UNSIGNED = {"uint16": 16, "uint32": 32}
 
 
+@cache
 def json_name(name: str) -> str:
     """Convert a field name to camelCase: `topic_id` becomes `topicId`."""
     first, *rest = name.split("_")

@@ -42,7 +42,7 @@ def test_every_vector_both_ways(path: Path) -> None:
 
 def test_the_vectors_are_all_there() -> None:
     assert len(VECTORS) == 278
-    assert sum(len(lines(path)) for path in VECTORS) == 8928
+    assert sum(len(gzip.decompress(path.read_bytes()).splitlines()) for path in VECTORS) == 8928
 
 
 @pytest.mark.parametrize("line", lines(DATA / "odd.jsonl"), ids=lambda line: f"{line['name']}-{line['case']}")

@@ -176,24 +176,19 @@ def _describe_resource(kind: Kind, key: ConfigKey, layers: Layers, values: Mappi
 def _describe_broker(name: str, layers: Layers) -> ConfigEntry:
     key = broker_key(name)
     text = layers.broker_text(name)
+    hidden = key is None or key.is_sensitive  # Kafka treats unknown names as secrets
+    synonyms = _chain(name, layers, hidden)
+    source = synonyms[0].source if synonyms else DEFAULT_CONFIG
     if key is None:
-        # Kafka treats unknown names as secrets.
         if text is None:
             raise KeyError(name)
-        return ConfigEntry(name, None, *_source_and_type(None, name, layers), True, True, _chain(name, layers, True))
+        return ConfigEntry(name, None, source, 0, True, True, synonyms)
     if text is None:
         value = _default_text(key) if key.name == name else None
     else:
         value = render(parse(key, text), key.type) if key.name == name else text
-    source, type_ = _source_and_type(key, name, layers)
-    hidden = key.is_sensitive
-    synonyms = _chain(name, layers, hidden)
+    type_ = TYPE_CODES[key.type]
     return ConfigEntry(name, None if hidden else value, source, type_, hidden, not is_dynamic(name), synonyms)
-
-
-def _source_and_type(key: ConfigKey | None, name: str, layers: Layers) -> tuple[int, int]:
-    chain = _chain(name, layers, True)
-    return (chain[0].source if chain else DEFAULT_CONFIG), (TYPE_CODES[key.type] if key is not None else 0)
 
 
 def _broker_chain(name: str, layers: Layers) -> tuple[Synonym, ...]:

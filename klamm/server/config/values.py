@@ -41,7 +41,7 @@ BITS: Final[dict[str, int]] = {SHORT: 16, INT: 32, LONG: 64}
 
 # Java's String.trim removes all characters up to the space.
 _TRIM: Final = "".join(map(chr, range(0x21)))
-_COMMA: Final = re.compile(r"[ \t\n\x0b\f\r]*,[ \t\n\x0b\f\r]*")
+_SPACES: Final = " \t\n\x0b\f\r"
 
 # These are not precompiled, because startup seldom needs them. `re` compiles and caches them on first use.
 _INTEGER: Final = r"[+-]?[0-9]+"
@@ -101,7 +101,7 @@ def split_list(text: str) -> tuple[str, ...]:
     if isinstance(text, Paths):
         return text.entries
     text = text.strip(_TRIM)
-    return tuple(_COMMA.split(text)) if text else ()
+    return tuple(entry.strip(_SPACES) for entry in text.split(",")) if text else ()
 
 
 def parse(key: ConfigKey, text: str) -> Value:

@@ -172,14 +172,14 @@ def test_retention_is_checked(interval_ms: int) -> None:
 
 
 @pytest.mark.settings("log.initial.task.delay.ms")
-@pytest.mark.parametrize("delay_ms", [1000, 10_000, 400_000])
+@pytest.mark.parametrize("delay_ms", [1000, 10_000, 70_000])
 def test_the_delay_of_the_first_run(delay_ms: int) -> None:
     async def scenario(world: World) -> float:
         await world.create_topic("t", retention_ms="1")
         await world.produce("t", b"1")
         return await world.until(lambda: world.log("t").log_start_offset == 1)
 
-    settings = {"log.initial.task.delay.ms": str(delay_ms), "log.retention.check.interval.ms": "300000"}
+    settings = {"log.initial.task.delay.ms": str(delay_ms), "log.retention.check.interval.ms": "50000"}
     took_ms = run(scenario, settings)
     assert delay_ms / 2 < took_ms <= delay_ms
 
