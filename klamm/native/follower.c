@@ -56,13 +56,9 @@ static int append_batches(Append start, const uint8_t *end, int64_t epoch_max, P
 PyObject *native_append_fetched(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
     if (given != 4)
         return PyErr_Format(PyExc_TypeError, "append_fetched takes 4 arguments (%zd given)", given);
-    PyObject *log = arguments[0];
-    Append start = {
-        .log = log,
-        .last_offset = NUMBER(log, next_offset) - 1,
-        .position = NUMBER(GET(log, active_segment), size),
-        .is_replicated = 1,
-    };
+    Append start = {.log = arguments[0], .is_replicated = 1};
+    start.last_offset = NUMBER(start.log, next_offset) - 1;
+    start.position = NUMBER(GET(start.log, active_segment), size);
     int64_t epoch_max = as_number(arguments[2]);
     Py_buffer data;
     if (PyErr_Occurred() || PyObject_GetBuffer(arguments[1], &data, PyBUF_SIMPLE) < 0)
