@@ -71,10 +71,15 @@ async def test_a_producer() -> None:
 
 
 async def test_a_transactional_id_needs_its_own_permission() -> None:
-    async with broker(**RULES) as node:
+    async with broker(**RULES, **{"allow.everyone.if.no.acl.found": "true"}) as node:
         admin, alice = (Client(node, SaslLogin("PLAIN", *who)) for who in (("admin", "secret"), ("alice", "pw")))
         row, codes = ProduceRequest.TopicProduceData, []
         topic_id = await topic_for_alice(admin)
+        rule = CreateAclsRequest.AclCreation(
+            resource_type=ResourceType.TRANSACTIONAL_ID, resource_name="x", resource_pattern_type=LITERAL,
+            principal="User:bob", host="*", operation=ALL, permission_type=ALLOW,
+        )  # fmt: skip
+        assert (await admin.ask(CreateAclsRequest(creations=[rule]))).results[0].error_code == 0
         for transactional_id, is_transactional in [(None, False)] * 2 + [("x", False), ("x", True)]:
             producer = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0} if is_transactional else {}
             batch = build_batch([Record(0, 0, b"", b"value")], transactional=is_transactional, **producer)
