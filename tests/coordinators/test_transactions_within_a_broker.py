@@ -65,6 +65,54 @@ def test_failed_local_markers_are_retried() -> None:
     assert harness.state() == "CompleteCommit"
 
 
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_bug_in_a_local_write_is_logged_once_with_its_traceback(is_late: bool, caplog) -> None:
+    harness = LocalHarness()
+    harness.commit(T0)
+    bug, later = TypeError("a bug"), Reply()
+    later.resolve(bug)
+    harness.outcomes = [later if is_late else bug, bug]
+    for _ in range(3):
+        harness.clock.advance(RETRY_MS)
+    assert [record.exc_info[1] for record in caplog.records if record.levelname == "ERROR"] == [bug]
+    assert harness.state() == "CompleteCommit"
+
+
+def test_an_error_of_one_transaction_does_not_delay_another_in_the_same_write() -> None:
+    harness = LocalHarness()
+    fenced, failed = harness.commit(T0), harness.commit(T0, U0, name="y")
+    harness.commit(T0, name="z")
+    harness.outcomes = [
+        {(fenced.id, *T0): errors.TRANSACTION_COORDINATOR_FENCED, (failed.id, *U0): errors.KAFKA_STORAGE_ERROR}
+    ]
+    harness.clock.advance(0)
+    assert [harness.state(name) for name in "xyz"] == ["PrepareCommit", "PrepareCommit", "CompleteCommit"]
+    harness.clock.advance(RETRY_MS)
+    assert (harness.writes[1:], harness.state(), harness.state("y")) == ([[U0]], "PrepareCommit", "CompleteCommit")
+
+
+def test_local_markers_wait_until_the_decision_is_committed() -> None:
+    harness = LocalHarness()
+    producer = harness.init()
+    harness.add(producer, T0)
+    harness.partition.commits = False
+    harness.ask_end(producer)
+    harness.clock.advance(RETRY_MS)
+    assert harness.writes == []
+    harness.partition.commit()
+    harness.clock.advance(0)
+    assert harness.writes == [[T0]]
+
+
+def test_a_local_marker_follows_its_partition_to_a_new_leader() -> None:
+    harness = LocalHarness()
+    producer = harness.commit(T0)
+    harness.lead(*T0, 2)
+    harness.outcomes = [{(producer.id, *T0): errors.NOT_LEADER_OR_FOLLOWER}]
+    harness.clock.advance(RETRY_MS)
+    assert (harness.writes, harness.markers(), harness.state()) == ([[T0]], [(*T0, True)], "CompleteCommit")
+
+
 def test_local_markers_that_take_several_steps_are_written_in_one_event_loop_iteration() -> None:
     """Otherwise the producers' next requests would arrive first, and would have to wait."""
     harness = LocalHarness()
@@ -112,6 +160,19 @@ def test_partitions_are_confirmed_only_once_their_record_is_committed(adds: bool
     harness.partition.commit()
     assert harness.confirms(producer, T0, adds=adds)
     assert len(harness.partition.records()) == 2
+
+
+@pytest.mark.parametrize("adds", [False, True])
+def test_a_new_coordinator_does_not_confirm_uncommitted_records_that_it_has_loaded(adds: bool) -> None:
+    harness = LocalHarness()
+    producer = harness.init()
+    harness.partition.commits = False
+    harness.confirms(producer, T0, adds=True)
+    harness.coordinator.close()
+    harness.start()
+    assert not harness.confirms(producer, T0, adds=adds)
+    harness.partition.commit()
+    assert harness.confirms(producer, T0, adds=adds)
 
 
 @pytest.mark.parametrize("is_commit", [False, True])

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from klamm.coordinators.transactions.transaction import Transaction, TransactionState, by_topic
 from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.request import TopicPartition
 from klamm.kproto.schema import Message
@@ -166,8 +167,8 @@ class TransactionMarkers:
         if leader.is_busy or self._is_closed or not leader.unsent:
             return
         if leader.channel is None:
-            # Not now: the coordinator is in the middle of a command, and its client should get the response first.
-            # The scheduler runs further steps in the same turn, so the markers precede the clients' next requests.
+            # Defer the write: the coordinator is in the middle of a command, and its client should get the response
+            # first. The scheduler runs all steps in one turn, so the markers precede the clients' next requests.
             leader.is_busy = True
             self._steps.queue(partial(self._write_here, leader))
         elif parts := leader.take():
@@ -199,8 +200,10 @@ class TransactionMarkers:
         if self._is_closed:
             return
         if isinstance(result, Exception):
-            if not leader.has_failed:
+            if not leader.has_failed and isinstance(result, KafkaError):
                 log.warning("cannot send transaction markers, retrying: %s", result)
+            elif not leader.has_failed:
+                log.error("cannot write transaction markers, retrying", exc_info=result)
             leader.has_failed = True
             for part in parts:
                 self._retry(part)
@@ -211,10 +214,18 @@ class TransactionMarkers:
         self._send(leader)
 
     def _written(self, part: _PendingMarker, failures: Failures) -> None:
-        ending, failed = part.ending, []
-        if not failures:
+        ending = part.ending
+        if failures:
+            self._retry_failed(part, failures)
+        else:
             ending.remaining.difference_update(part.partitions)
-        for partition in part.partitions if failures else ():
+        if not ending.remaining and not ending.is_cancelled:
+            self._done(ending)
+
+    def _retry_failed(self, part: _PendingMarker, failures: Failures) -> None:
+        """Retry the partitions that still need the marker, and remove the others from the transaction's `remaining`."""
+        ending, failed = part.ending, []
+        for partition in part.partitions:
             code = failures.get((ending.transaction.producer_id, *partition), errors.NONE)
             if code in _DONE:
                 ending.remaining.discard(partition)
@@ -226,8 +237,6 @@ class TransactionMarkers:
                 failed.append(partition)
         if failed:
             self._retry(_PendingMarker(ending, failed))
-        elif not ending.remaining and not ending.is_cancelled:
-            self._done(ending)
 
     def _retry(self, part: _PendingMarker) -> None:
         self._to_retry.append(part)

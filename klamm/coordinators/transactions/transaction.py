@@ -97,9 +97,10 @@ class Transaction(NamedTuple):
 
 
 class TransactionRecord(CoordinatorRecord):
-    """A record that this coordinator has built. It has no `value`, only `as_bytes` and the state that they encode.
+    """A record that this coordinator has built. It has only `as_bytes` and the state that they encode.
 
-    That state includes `last_producer_epoch`, which stays in memory and is not persisted.
+    That state includes `last_producer_epoch`, which stays in memory and is not persisted. `value` is None although the
+    record is no tombstone, so read it with `transaction_of`, and do not encode it again.
     """
 
     transaction: Transaction
@@ -146,7 +147,7 @@ def by_topic(partitions: Sequence[TopicPartition]) -> list[tuple[str, list[int]]
 
 
 def _encode(transaction: Transaction) -> bytes:
-    """Encode `log_value(transaction)` in version 1, after that version.
+    """Return the bytes of `log_value(transaction)` in version 1, including the version prefix.
 
     Each transaction has at least three records, and this is four times as fast as building and encoding a message.
     """
