@@ -29,7 +29,7 @@ TRANSACTIONS = st.builds(
     update_ms=LONGS,
     previous_producer_id=LONGS,
     next_producer_id=LONGS,
-    last_producer_epoch=st.just(-1),
+    last_producer_epoch=st.integers(-1, 32767),
     client_version=st.integers(0, 2),
 )
 
@@ -37,7 +37,13 @@ TRANSACTIONS = st.builds(
 @given(st.text(max_size=5), TRANSACTIONS, st.integers(0, 2))
 def test_a_record_has_the_bytes_of_the_codec_and_the_state_of_a_replay(name, transaction, level) -> None:
     record = record_of(name, transaction, level)
-    expected = CoordinatorRecord(record.key, log_value(record.transaction if not level else transaction), min(level, 1))
+    if not level:  # version 0 lacks these fields
+        transaction = transaction._replace(previous_producer_id=-1, next_producer_id=-1, client_version=0)
+    expected = CoordinatorRecord(record.key, log_value(transaction), min(level, 1))
     assert record.key.transactional_id == name
     assert record.as_bytes == (expected.encode_key(), expected.encode_value())
-    assert transaction_of(record) == transaction_of(decode_record(TRANSACTION_RECORD_TYPES, *record.as_bytes))
+    if transaction.state is TransactionState.EMPTY:
+        transaction = transaction._replace(partitions=frozenset())
+    assert transaction_of(record) == transaction
+    replayed = transaction_of(decode_record(TRANSACTION_RECORD_TYPES, *record.as_bytes))
+    assert replayed == transaction._replace(last_producer_epoch=-1)

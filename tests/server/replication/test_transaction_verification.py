@@ -11,6 +11,7 @@ import pytest
 from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors, records
 from klamm.kproto.formats.control_records import end_of_transaction
+from klamm.kproto.formats.metadata_records import RemoveTopicRecord
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.log.partition import validation
@@ -222,6 +223,15 @@ async def test_the_leader_changes_while_a_batch_waits(harness: ReplicationHarnes
     harness.change(leader=2, replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2)
     coordinator.respond()
     assert (await waiting).error_code == errors.NOT_LEADER_OR_FOLLOWER
+
+
+async def test_the_topic_is_deleted_while_a_batch_waits(harness: ReplicationHarness) -> None:
+    """Clients that use topic names do not know UNKNOWN_TOPIC_ID, and would not retry."""
+    coordinator = await started(harness)
+    waiting = send(harness)
+    harness.publish(RemoveTopicRecord(topic_id=TOPIC_ID))
+    coordinator.respond()
+    assert (await waiting).error_code == errors.UNKNOWN_TOPIC_OR_PARTITION
 
 
 async def test_each_epoch_is_confirmed_on_its_own(harness: ReplicationHarness) -> None:
