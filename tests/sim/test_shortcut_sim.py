@@ -270,9 +270,7 @@ async def test_a_fetch_does_not_see_what_followers_lack(warm):
     [errors.NONE, errors.REQUEST_TIMED_OUT, errors.NOT_LEADER_OR_FOLLOWER, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND],
 )
 async def test_a_response_waits_for_the_follower(warm, version, code):
-    warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
-    await warm.produce(version=version)
-    client = warm.sides[0].clients[2]
+    client = await add_follower(warm, version)
     before = len(client.received)
     warm.send(2, warm.request(version, acks=-1, timeout_ms=0 if code == errors.REQUEST_TIMED_OUT else 10**6))
     assert client.connection.waiting_apis == [0] and len(client.received) == before
@@ -290,6 +288,70 @@ async def test_a_response_waits_for_the_follower(warm, version, code):
     (result,) = topic.partition_responses
     assert (result.error_code, result.base_offset) == (code, 4)
     assert result.current_leader.leader_id == (2 if version == 13 and code == errors.NOT_LEADER_OR_FOLLOWER else -1)
+
+
+async def add_follower(warm, version=13):
+    """Give partition 0 an in-sync follower that never fetches by itself. The log then ends at offset 4."""
+    warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
+    await warm.produce(version=version)
+    return warm.sides[0].clients[2]
+
+
+async def replicate(warm, end_offset):
+    for partition in warm.partitions():
+        partition.follower_fetched(2, end_offset, 0, end_offset, -1)
+    await warm.compare(end_offset)
+
+
+def produce_results(data):
+    """Return the (error code, base offset) of each partition in consecutive Produce v13 responses."""
+    results = []
+    while data:
+        end = 4 + int.from_bytes(data[:4])
+        for topic in ProduceResponse.decode(data[9:end], 13).responses:
+            results += [(row.error_code, row.base_offset) for row in topic.partition_responses]
+        data = data[end:]
+    return results
+
+
+@pytest.mark.parametrize("is_one_read", [False, True])
+async def test_pipelined_responses_stay_behind_one_that_waits_for_the_follower(warm, is_one_read):
+    client = await add_follower(warm)
+    before = len(client.received)
+    frames = [warm.request(acks=acks, producer_id=-1) for acks in (1, -1, 1, -1)]
+    warm.send(2, *([b"".join(frames)] if is_one_read else frames))
+    for end_offset, answered in ((5, [4]), (7, [4, 5, 6]), (8, [4, 5, 6, 7])):
+        await replicate(warm, end_offset)
+        assert produce_results(client.received[before:]) == [(errors.NONE, offset) for offset in answered]
+
+
+async def test_a_duplicate_waits_until_the_follower_has_the_first_copy(warm):
+    await add_follower(warm)
+    frame, retrying = warm.request(acks=-1), warm.sides[0].clients[3]
+    warm.send(2, frame)
+    for side in warm.sides:
+        side.clients[2].connection.connection_lost(None)
+    before = len(retrying.received)
+    warm.send(3, frame)
+    await replicate(warm, 4)
+    assert produce_results(retrying.received[before:]) == []
+    await replicate(warm, 5)
+    assert produce_results(retrying.received[before:]) == [(errors.NONE, 4)]
+    assert warm.sides[0].broker.log().log_end_offset == 5
+
+
+async def test_only_the_partition_that_waits_for_a_follower_fails(warm):
+    client, row = await add_follower(warm), ProduceRequest.TopicProduceData
+    batch = records.build_batch([records.Record(0, NOW_MS, b"k", b"v")])
+    topics = [row(topic_id=TOPIC_ID, partition_data=[row.PartitionProduceData(index=n, records=batch) for n in (1, 0)])]
+    warm.send(2, warm.frame(0, 13, ProduceRequest(acks=1, timeout_ms=10**6, topic_data=topics)))  # starts the segment
+    before, first_offset = len(client.received), warm.sides[0].broker.log(1).log_end_offset
+    warm.send(2, warm.frame(0, 13, ProduceRequest(acks=-1, timeout_ms=10**6, topic_data=topics)))
+    assert len(client.received) == before
+    warm.change(leader=2)
+    await warm.compare()
+    expected = [(errors.NONE, first_offset), (errors.NOT_LEADER_OR_FOLLOWER, 5)]
+    assert produce_results(client.received[before:]) == expected
 
 
 async def test_a_session_learns_of_new_offsets_without_records(warm):

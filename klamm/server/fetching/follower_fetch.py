@@ -37,6 +37,7 @@ _REPLICA_STATE_SINCE: Final = 15
 _LOG_END: Final = 2
 """The isolation level that makes native code read up to the log end offset."""
 _Changed = list[tuple[FollowerPartition, "Partition"]]
+"""A session's changed entries, each with the partition that it watches."""
 
 
 def follower_of(request: FetchRequest, version: int) -> tuple[int, int]:
@@ -170,6 +171,7 @@ class _FollowerFetch:
 
     def _try_respond(self, is_due: bool, changed: _Changed | None) -> FetchResponse | bytes | None:
         """Return the response, or None if the fetch continues to wait. `changed` is the result of `_in_step`."""
+        # More partitions have changed since `_in_step` if a coordinator has reacted to a new high watermark.
         if changed is not None and len(changed) == len(self._session.changed):
             idle = []
             for cached, partition in changed:

@@ -1,8 +1,9 @@
 """The Python side of the native fast path for Produce requests, which runs before the dispatcher.
 
 The native code either completes a request, with the same response and log bytes as the Python path, or declines the
-request before it has any effect. `klamm/native/produce.c` defines which requests qualify. The native code reads the
-slots of `ProduceShortcut` directly, so that it rarely has to call into Python.
+request before it changes a log. Only `confirms` can precede a decline, and Python's path repeats it without a further
+effect. `klamm/native/produce.c` defines which requests qualify. The native code reads the slots of `ProduceShortcut`
+directly, so that it rarely has to call into Python.
 """
 
 from __future__ import annotations
@@ -67,6 +68,7 @@ class ProduceShortcut:
         )
 
     def _respond(self, send: Callable[[Encoded], None], response: bytes, codes: Any) -> None:
+        """Send `response` as it is, or encode it again with the error codes from a `FollowerWait`."""
         if not any(codes):
             send([response])
             return

@@ -31,11 +31,11 @@ A handler that may take long is a generator that yields between steps; see `klam
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
 Resources = str | bytes | tuple[str | bytes, str] | None
+"""What a small request must be authorized for: a topic's name or id, a pair of that and a transactional id, or None."""
 SmallRequest = tuple[Any, ...]
 """The parsed fields of a small request that has its API's most common form, for the fast path.
 
-The first item is the `Resources` to authorize: the name or id of the request's topic, a pair of that and a
-transactional id, or None.
+The first item is the `Resources` to authorize.
 """
 ReadSmall = Callable[[memoryview, int, int], SmallRequest | None]
 """A parser for the fast path, which is called with (frame, body offset, version).

@@ -26,6 +26,7 @@ log = logging.getLogger(__name__)
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
 Ends = list[tuple["Partition", int]]
+"""The partition and the end offset (the last offset plus one) of each batch of a request."""
 
 _BEFORE_THE_LOG: Final = frozenset(
     {
@@ -225,7 +226,7 @@ class FollowerWait(Reply[list[int]]):
     """Waits until the followers have the batches of an acks=all request, and resolves with their error codes.
 
     This is the cheap alternative to `PendingProduce` for a request whose batches are all written, and whose response is
-    already encoded. `ends` has the (partition, end offset) of each batch.
+    already encoded. A batch that is not replicated within `timeout_ms` gets REQUEST_TIMED_OUT.
     """
 
     __slots__ = ("_codes", "_missing", "_timer")
