@@ -245,7 +245,10 @@ class TcpListening:
         for listening in self._sockets:
             listening.close()
         self._sockets = []
-        if self._tls is not None and self._connecting:
+        if self._tls is None:
+            return
+        self._tls.is_listening = False
+        if self._connecting:
             await asyncio.sleep(0)  # a task that is cancelled before its first step would not close its socket
             unfinished = list(self._connecting)
             for connecting in unfinished:

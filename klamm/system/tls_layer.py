@@ -19,6 +19,8 @@ from klamm.system.stream import Stream
 
 HANDSHAKE_S: Final = 30.0
 """The timeout for the TLS handshake."""
+CLOSE_S: Final = 30.0
+"""How long a client gets to read its last responses and close its side, after the protocol has closed."""
 _ALERT_S: Final = 1.0
 """How long a client gets to read the TLS alert of a failed handshake."""
 _PIECE_BYTES: Final = 256 * 1024
@@ -38,6 +40,7 @@ class TlsAcceptor:
 
     def __init__(self, context: Callable[[], ssl.SSLContext]) -> None:
         self.context = context
+        self.is_listening = True
         self._loop = asyncio.get_running_loop()
         self._due: list[TlsLayer] = []
 
@@ -76,6 +79,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._handshake_over = asyncio.Event()
         self._is_open = False  # true from the end of the handshake until the connection begins to close
         self._is_paused = False
+        self._is_lingering = False
         self._error: OSError | None = None
 
     # --- the socket's protocol
@@ -98,8 +102,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     def eof_received(self) -> None:
         """Handle the end of the TCP stream. The socket is only read once all earlier data has been delivered."""
         if self._is_open:
-            self._protocol.eof_received()
-            self.close()
+            self._client_closed()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_open = False
@@ -107,7 +110,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             self._socket.transport = None
             self._timer.cancel()
         self._handshake_over.set()
-        self._release_protocol(self._error or exc)
+        self._release_protocol(self._error or (None if self._is_lingering else exc))
 
     def pause_writing(self) -> None:
         self._protocol.pause_writing()
@@ -124,6 +127,20 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     def _fail(self, error: OSError) -> None:
         self._error = error
         self.abort()
+
+    def _linger(self, timeout_s: float) -> None:
+        """Stop sending, and discard the client's data until it closes the connection or the timeout expires.
+
+        Closing with unread data would reset the connection, and the client could lose the last bytes sent to it.
+        """
+        self._is_lingering, self._is_paused = True, False
+        self._timer.cancel()
+        self._timer = self._loop.call_later(timeout_s, self.abort)
+        self.flush()
+        if not self._transport.is_closing():
+            self._transport.resume_reading()
+            with suppress(OSError):
+                self._transport.write_eof()
 
     # --- the handshake
 
@@ -156,18 +173,10 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             self._deliver()
 
     def _send_alert(self, error: ssl.SSLError) -> None:
-        """Tell the client why its handshake failed, and discard its data until it closes the connection.
-
-        Closing with unread data would reset the connection, and the client could lose the alert.
-        """
+        """Tell the client why its handshake failed."""
         self._error = error
-        self._timer.cancel()
-        self._timer = self._loop.call_later(_ALERT_S, self.abort)
-        self.flush()
+        self._linger(_ALERT_S)
         self._release_protocol(error)
-        if not self._transport.is_closing():
-            with suppress(OSError):
-                self._transport.write_eof()
 
     # --- reading
 
@@ -204,12 +213,16 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         elif not isinstance(reason, ssl.SSLZeroReturnError):
             self._fail(reason)
         elif not self._is_paused:  # a paused protocol has requests left, and OpenSSL repeats the close_notify later
-            self._protocol.eof_received()
-            self.close()
+            self._client_closed()
+
+    def _client_closed(self) -> None:
+        self._protocol.eof_received()
+        self.close()
+        self._socket.close()  # no more data can arrive
 
     def pause_reading(self) -> None:
-        self._is_paused = True
-        if not self._transport.is_closing():
+        if not self.is_closing():
+            self._is_paused = True
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
@@ -219,14 +232,18 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
 
     def _catch_up(self) -> None:
         """Deliver what was received before a pause, and only then read the socket again, so that no backlog grows."""
-        self._deliver()
+        try:
+            self._deliver()
+        except Exception:  # as the event loop does if `data_received` raises
+            self.abort()
+            raise
         if not self._is_paused and not self._transport.is_closing():
             self._transport.resume_reading()
 
     # --- writing
 
     def write(self, data: _Bytes) -> None:
-        if len(data) > _RECORD_BYTES:
+        if len(data) + self._outgoing.pending > _RECORD_BYTES:
             self.writelines((data,))
         elif self._is_open:
             try:
@@ -277,13 +294,14 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         return not self._is_open or self._transport.is_closing()
 
     def close(self) -> None:
-        """Send close_notify after all written data, and close the socket without waiting for the client's."""
+        """Send close_notify after all written data. Wait for the client to close, unless the listener has closed."""
         if self._is_open:
             self._is_open = False
             with suppress(ssl.SSLError):
                 self._tls.unwrap()
-            self.flush()
-        self._socket.close()
+            self._linger(CLOSE_S)
+        if not self._acceptor.is_listening:
+            self._socket.close()
 
     def abort(self) -> None:
         if self._is_open:  # without TLS, the kernel would already have these responses

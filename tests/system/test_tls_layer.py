@@ -138,7 +138,63 @@ async def test_a_slow_client_gets_all_responses_in_order_before_the_end(contexts
         server.close()
         server.send_one(b"too late")
         assert await read_to_end(client) == b"firsthead" + large + b"taillast"
+        client.close()
         await eventually(lambda: "lost" in server.events, "the end of the connection")
+
+
+@with_each_loop
+async def test_unread_requests_do_not_cost_the_last_response(contexts):
+    """Closing a socket with unread data resets the connection, which discards what the kernel has not sent."""
+    response = os.urandom(1 << 20)
+    async with accepted(contexts) as (server, client, _):
+        server.pause(_PAUSED)
+        client.sendall(b"unread")
+        server.send_one(response)
+        server.close()
+        await asyncio.to_thread(client.sendall, bytes(8 << 20))
+        assert await read_to_end(client) == response and not server.data
+
+
+@pytest.mark.parametrize("unsent_bytes", [0, 5 * WRITE_BUFFER_BYTES])
+@with_each_loop
+async def test_closing_has_a_timeout(contexts, monkeypatch, unsent_bytes):
+    monkeypatch.setattr(tls_layer, "CLOSE_S", 0.02)
+    async with accepted(contexts) as (server, _, _):
+        server.send_one(bytes(unsent_bytes))
+        server.close()
+        await eventually(lambda: "lost" in server.events, "the end of the connection")
+
+
+@with_each_loop
+async def test_a_closed_listener_does_not_wait_for_its_clients(contexts):
+    async with accepted(contexts) as (server, client, listening):
+        server.send_one(b"last")
+        await listening.close()
+        server.close()
+        await eventually(lambda: "lost" in server.events, "the end of the connection")
+        assert await read_to_end(client) == b"last"
+
+
+@with_each_loop
+async def test_small_writes_in_one_iteration_get_backpressure(contexts):
+    async with accepted(contexts) as (server, _, _):
+        for _ in range(5 * WRITE_BUFFER_BYTES // 10_000):
+            server.send_one(bytes(10_000))
+        assert server.events == ["full"]
+
+
+@with_each_loop
+async def test_a_protocol_that_raises_after_a_pause_loses_its_connection(contexts):
+    reported = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context["exception"]))
+    async with accepted(contexts) as (server, client, _):
+        server.on_data = lambda: server.pause(_PAUSED)
+        client.sendall(bytes(len(server.buffer) + 1))
+        await eventually(lambda: server.is_paused, "the pause")
+        server.on_data = lambda: 1 / 0
+        server.resume(_PAUSED)
+        await eventually(lambda: "lost" in server.events, "the end of the connection")
+        assert [type(error) for error in reported] == [ZeroDivisionError]
 
 
 @with_each_loop
