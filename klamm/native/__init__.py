@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-FORM: Final = 15
+FORM: Final = 16
 """The version of the C extension. A build with a different version is ignored.
 
 Increase it here and in `module.c` whenever the C code changes.

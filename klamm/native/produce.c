@@ -6,7 +6,7 @@
  */
 #include "native.h"
 
-enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 };
+enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, ADDS_SINCE = 12, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 };
 
 typedef struct {
     PyObject *shortcut;
@@ -193,6 +193,7 @@ static int confirm_transaction(Serving *serving) {
     }
     if (!partitions || !PyList_Size(partitions))
         return has_returned(partitions);
+    serving->has_woken |= serving->version >= ADDS_SINCE; /* a fetch may wait for the coordinator's record */
     long long id = read_fixed(serving->producer, 8), epoch = read_fixed(serving->producer + 8, 2);
     int is_confirmed = is_true(PyObject_CallMethod(serving->shortcut, "confirms", "O(LL)N", serving->transactional_id, id, epoch, partitions));
     for (Append *append = serving->appends; is_confirmed && append < serving->appends + serving->count; append++) {
